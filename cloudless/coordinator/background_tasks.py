@@ -16,6 +16,7 @@ from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.backups.volumes.preset_checks import check_presets
 from cloudless.coordinator.api.backups.volumes.restore_downloads import RestoreDownloads
 from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_profiles
+from cloudless.coordinator.api.monitoring.slow_routes.measurements import RouteMeasurements
 from cloudless.coordinator.api.registry_images.adopter import DigestAdopter
 from cloudless.coordinator.backups.recovery.key_replacer import KeyReplacer
 from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
@@ -47,6 +48,7 @@ from cloudless.coordinator.controllers.previews import PreviewController
 from cloudless.coordinator.controllers.public_dns import DnsZoneController
 from cloudless.coordinator.controllers.run_schedules import RunScheduleController
 from cloudless.coordinator.controllers.service_addresses import AddressController
+from cloudless.coordinator.controllers.slow_routes import SlowRouteController
 from cloudless.coordinator.controllers.state_backups import BackupController
 from cloudless.coordinator.controllers.volume_backups import VolumeBackupController
 from cloudless.coordinator.controllers.volume_mover import VolumeMover
@@ -206,6 +208,9 @@ def _list_controllers(components: Components) -> tuple[Controller, ...]:
         ),
         _build_route_certificate_controller(components),
         DnsZoneController(replica, components.issuer, clock),
+        SlowRouteController(
+            replica, clock, partial(RouteMeasurements, components.credentials.dialler), components.problems.list_all
+        ),
         ConsoleHostController(replica, components.members, components.credentials.dialler),
         VolumeBackupController(replica, partial(_build_backup_reconciler, components)),
         VolumeRestorer(replica, downloads, clock),

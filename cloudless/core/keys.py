@@ -88,6 +88,10 @@ def namespace(name: str) -> str:
     return Kind.NAMESPACE.declaration.build_key(name)
 
 
+def slowdowns(namespace: str, workload: str) -> str:
+    return Kind.SLOWDOWNS.declaration.build_key(namespace, workload)
+
+
 def maintenance(namespace: str) -> str:
     return Kind.MAINTENANCE.declaration.build_key(namespace)
 

@@ -111,6 +111,13 @@ class Kind(Enum):
     PUBLISHED_CONSOLE = Declaration("published-console", model.PublishedConsole, "network/console")
     SERVICE_ADDRESS = Declaration("service-address", model.ServiceAddress, "network/addresses/{namespace}/{name}")
     MAINTENANCE = Declaration("maintenance", model.MaintenanceRecord, "network/maintenance/{namespace}")
+    SLOWDOWNS = Declaration(
+        "slowdowns",
+        model.SlowdownRecord,
+        "network/slowdowns/{namespace}/{workload}",
+        confidential=True,
+        host_bound=True,
+    )
     DNS_ZONE = Declaration("dns-zone", model.DnsZone, "network/dns-zones/{name}", encrypted=("secret",))
     DNS_ZONE_STATUS = Declaration(
         "dns-zone-status", model.DnsZoneStatus, "network/dns-status/{name}", confidential=True, host_bound=True

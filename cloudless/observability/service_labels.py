@@ -37,6 +37,7 @@ COORDINATOR_SERVICES = (
     "RunService",
     "SecretService",
     "SignInService",
+    "SlowRouteService",
     "TaskService",
     "UsageService",
     "VolumeBackupService",

@@ -72,6 +72,7 @@ KEY_OF: dict[type[Any], Callable[[Any], Key]] = {
     model.PreviewRecord: lambda r: Key(Kind.PREVIEW, (r.namespace,)),
     model.PreviewSettings: lambda r: Key(Kind.PREVIEW_SETTINGS, (r.project,)),
     model.MaintenanceRecord: lambda r: Key(Kind.MAINTENANCE, (r.namespace,)),
+    model.SlowdownRecord: lambda r: Key(Kind.SLOWDOWNS, (r.namespace, r.workload)),
     model.DnsZone: lambda r: Key(Kind.DNS_ZONE, (r.name,)),
     model.DnsZoneStatus: lambda r: Key(Kind.DNS_ZONE_STATUS, (r.name,)),
     model.ReplacementRecord: lambda r: Key(Kind.REPLACEMENT, (r.id,)),

@@ -10,6 +10,7 @@ from cloudless.cli.doctor.balance_facts import gather_balance
 from cloudless.cli.doctor.coordinator_facts import QUERY_TIMEOUT_S, gather_cluster
 from cloudless.cli.doctor.firewall import find_coordinator_firewall_commands
 from cloudless.cli.doctor.host_facts import find_addresses_to_join, gather_datadir, gather_host
+from cloudless.cli.doctor.slow_route_facts import DIAGNOSIS_TIMEOUT_S, add_slow_routes
 from cloudless.client.operations.monitoring.what_if import predict_losses
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.cluster.seeds.host_address import AddressChange
@@ -55,6 +56,7 @@ def collect_facts(
         cluster = gather_cluster(coordinators, timeout_s, credentials, named=named)
     if cluster and not preflight:
         cluster = _add_predictions(cluster, min(QUERY_TIMEOUT_S, timeout_s), credentials)
+        cluster = add_slow_routes(cluster, min(DIAGNOSIS_TIMEOUT_S, timeout_s), credentials)
     datadir = gather_datadir(data_dir, environ) if data_dir else None
     host = gather_host(preflight, environ) if preflight or not data_dir else None
     if host and not preflight:

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1 import run_pb2
     from cloudless.rpc.v1 import secret_pb2
     from cloudless.rpc.v1 import sign_in_pb2
+    from cloudless.rpc.v1 import slow_route_pb2
     from cloudless.rpc.v1 import usage_pb2
     from cloudless.rpc.v1 import volume_pb2
     from cloudless.rpc.v1 import volume_backup_pb2
@@ -182,6 +183,7 @@ DELETE_OIDC_ACCOUNT: Method[sign_in_pb2.DeleteOidcAccountRequest, sign_in_pb2.De
 GET_OIDC_PROVIDER: Method[sign_in_pb2.GetOidcProviderRequest, sign_in_pb2.GetOidcProviderResponse] = Method("SignInService/GetOidcProvider", "sign_in")
 SET_OIDC_PROVIDER: Method[sign_in_pb2.SetOidcProviderRequest, sign_in_pb2.SetOidcProviderResponse] = Method("SignInService/SetOidcProvider", "sign_in", attempt_s=20.0)
 DELETE_OIDC_PROVIDER: Method[sign_in_pb2.DeleteOidcProviderRequest, sign_in_pb2.DeleteOidcProviderResponse] = Method("SignInService/DeleteOidcProvider", "sign_in")
+DIAGNOSE_SLOW_ROUTES: Method[slow_route_pb2.DiagnoseSlowRoutesRequest, slow_route_pb2.DiagnoseSlowRoutesResponse] = Method("SlowRouteService/DiagnoseSlowRoutes", "slow_route", attempt_s=30.0)
 READ_NODE_USAGE: Method[usage_pb2.ReadNodeUsageRequest, usage_pb2.ReadNodeUsageResponse] = Method("UsageService/ReadNodeUsage", "usage", attempt_s=4.0)
 READ_TASK_USAGE: Method[usage_pb2.ReadTaskUsageRequest, usage_pb2.ReadTaskUsageResponse] = Method("UsageService/ReadTaskUsage", "usage", attempt_s=4.0)
 READ_NODE_HISTORY: Method[usage_pb2.ReadNodeHistoryRequest, usage_pb2.UsageHistoryResponse] = Method("UsageService/ReadNodeHistory", "usage", attempt_s=10.0)

@@ -36,6 +36,7 @@ from cloudless.rpc.v1 import request_log_pb2
 from cloudless.rpc.v1 import run_pb2
 from cloudless.rpc.v1 import secret_pb2
 from cloudless.rpc.v1 import sign_in_pb2
+from cloudless.rpc.v1 import slow_route_pb2
 from cloudless.rpc.v1 import usage_pb2
 from cloudless.rpc.v1 import volume_backup_pb2
 from cloudless.rpc.v1 import volume_pb2
@@ -76,6 +77,7 @@ SERVICES: dict[str, ServiceDescriptor] = {
     "configs": secret_pb2.DESCRIPTOR.services_by_name["ConfigService"],
     "registries": secret_pb2.DESCRIPTOR.services_by_name["RegistryService"],
     "sign_in": sign_in_pb2.DESCRIPTOR.services_by_name["SignInService"],
+    "slow-routes": slow_route_pb2.DESCRIPTOR.services_by_name["SlowRouteService"],
     "usage": usage_pb2.DESCRIPTOR.services_by_name["UsageService"],
     "volumes": volume_pb2.DESCRIPTOR.services_by_name["VolumeService"],
     "volume-backups": volume_backup_pb2.DESCRIPTOR.services_by_name["VolumeBackupService"],

@@ -59,6 +59,7 @@ from cloudless.coordinator.api.monitoring.events import AuditTrailHandler, Event
 from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
 from cloudless.coordinator.api.monitoring.resource_usage import UsageHandlers
 from cloudless.coordinator.api.monitoring.silences import SilenceHandlers
+from cloudless.coordinator.api.monitoring.slow_routes.handler import SlowRouteHandler
 from cloudless.coordinator.api.monitoring.usage_history.agent_queries import AgentQueries
 from cloudless.coordinator.api.monitoring.usage_history.disk_usage import DiskUsageHandler
 from cloudless.coordinator.api.monitoring.usage_history.handler import UsageHistoryHandler
@@ -195,6 +196,7 @@ class HandlerTable:
             "recovery": (RecoveryHandlers(context),),
             "request_log": (RequestLogHandler(context),),
             "sessions": (self.sessions,),
+            "slow-routes": (SlowRouteHandler(context),),
             "usage": (UsageHandlers(access, self.usage), UsageHistoryHandler(context), DiskUsageHandler(context)),
             "what_if": (WhatIfHandler(context),),
         }

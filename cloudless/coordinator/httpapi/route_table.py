@@ -119,6 +119,7 @@ TABLE: tuple[Path, ...] = (
     Path("GET", "/console/oidc", "SignInService/GetOidcProvider", revision="revision"),
     Path("PUT", "/console/oidc", "SignInService/SetOidcProvider"),
     Path("DELETE", "/console/oidc", "SignInService/DeleteOidcProvider"),
+    Path("GET", "/ingress/slow-routes", "SlowRouteService/DiagnoseSlowRoutes"),
     Path("GET", "/usage/nodes", "UsageService/ReadNodeUsage"),
     Path("GET", "/usage/tasks", "UsageService/ReadTaskUsage"),
     Path("GET", "/usage/history/nodes/{node_id}", "UsageService/ReadNodeHistory"),

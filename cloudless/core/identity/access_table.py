@@ -206,6 +206,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.SignInService/GetOidcProvider": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.SignInService/SetOidcProvider": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.SignInService/DeleteOidcProvider": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.SlowRouteService/DiagnoseSlowRoutes": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.UsageService/ReadNodeUsage": Rule(people=Role.VIEWER, reach=CallScope.SHARED),
     "cloudless.rpc.v1.UsageService/ReadTaskUsage": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.UsageService/ReadNodeHistory": Rule(people=Role.VIEWER, reach=CallScope.SHARED),

@@ -38,6 +38,15 @@ from cloudless.core.model.membership import (
 from cloudless.core.model.namespace import NamespaceRecord
 from cloudless.core.model.network.dns_zone import DnsName, DnsZone, DnsZoneSettings, DnsZoneStatus
 from cloudless.core.model.network.maintenance import MaintenanceRecord, MaintenanceSwitch
+from cloudless.core.model.network.slow_route import (
+    Bottleneck,
+    Coincidence,
+    CoincidenceKind,
+    Slowdown,
+    SlowdownRecord,
+    UsualTimes,
+    Verdict,
+)
 from cloudless.core.model.node import (
     HOSTNAME_LABEL,
     NODE_LABEL,
@@ -196,11 +205,14 @@ __all__ = [
     "BackupStatus",
     "BackupTargetRecord",
     "BaselineRequest",
+    "Bottleneck",
     "CertificateChain",
     "CertificateIssuer",
     "CertificateOrder",
     "ClaimsMark",
     "ClusterRecord",
+    "Coincidence",
+    "CoincidenceKind",
     "ComposeProjectRecord",
     "ConfigFile",
     "ConfigRecord",
@@ -316,6 +328,8 @@ __all__ = [
     "Silence",
     "SilenceList",
     "SkippedPeriod",
+    "Slowdown",
+    "SlowdownRecord",
     "SpreadTopology",
     "StartAfter",
     "StartCondition",
@@ -335,6 +349,8 @@ __all__ = [
     "Topology",
     "TrashedVolume",
     "UndoSnapshot",
+    "UsualTimes",
+    "Verdict",
     "Volume",
     "VolumeFailover",
     "VolumeFence",

@@ -7874,6 +7874,7 @@ class StoredRecord(_message.Message):
     PREVIEW_FIELD_NUMBER: _builtins.int
     AUDIT_ENTRY_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    SLOWDOWNS_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
@@ -7993,6 +7994,8 @@ class StoredRecord(_message.Message):
     def audit_entry(self) -> Global___AuditEntry: ...
     @_builtins.property
     def maintenance(self) -> Global___MaintenanceRecord: ...
+    @_builtins.property
+    def slowdowns(self) -> Global___SlowdownRecord: ...
     def __init__(
         self,
         *,
@@ -8056,12 +8059,13 @@ class StoredRecord(_message.Message):
         preview: Global___PreviewRecord | None = ...,
         audit_entry: Global___AuditEntry | None = ...,
         maintenance: Global___MaintenanceRecord | None = ...,
+        slowdowns: Global___SlowdownRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "slowdowns", b"slowdowns", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact", b"artifact", "audit_entry", b"audit_entry", "authority", b"authority", "autopilot", b"autopilot", "autopilot_status", b"autopilot_status", "backup_policy", b"backup_policy", "backup_repository", b"backup_repository", "backup_settings", b"backup_settings", "backup_status", b"backup_status", "backup_target", b"backup_target", "certificate_issuer", b"certificate_issuer", "claims", b"claims", "cluster", b"cluster", "config", b"config", "console_session", b"console_session", "coordinator", b"coordinator", "dns_zone", b"dns_zone", "dns_zone_status", b"dns_zone_status", "event", b"event", "format", b"format", "identity", b"identity", "issued_certificate", b"issued_certificate", "join", b"join", "key_rotation", b"key_rotation", "leader", b"leader", "maintenance", b"maintenance", "namespace", b"namespace", "network", b"network", "node_info", b"node_info", "node_spec", b"node_spec", "node_status", b"node_status", "notification_destination", b"notification_destination", "notification_status", b"notification_status", "oidc_account", b"oidc_account", "oidc_provider", b"oidc_provider", "own_certificate", b"own_certificate", "preview", b"preview", "preview_settings", b"preview_settings", "project", b"project", "published_console", b"published_console", "record", b"record", "recovery_key", b"recovery_key", "registry_login", b"registry_login", "release", b"release", "replacement", b"replacement", "request", b"request", "revision", b"revision", "rollout", b"rollout", "runs", b"runs", "scheduler", b"scheduler", "secret", b"secret", "service_address", b"service_address", "silences", b"silences", "slowdowns", b"slowdowns", "state_backup", b"state_backup", "suspicion", b"suspicion", "task_desired", b"task_desired", "task_observed", b"task_observed", "token", b"token", "volume", b"volume", "volume_standby", b"volume_standby", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview", "audit_entry", "maintenance"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["cluster", "coordinator", "leader", "suspicion", "node_spec", "node_info", "node_status", "workload", "task_desired", "task_observed", "event", "request", "authority", "token", "identity", "console_session", "oidc_provider", "oidc_account", "key_rotation", "autopilot", "autopilot_status", "scheduler", "join", "replacement", "backup_settings", "backup_status", "revision", "rollout", "runs", "namespace", "notification_destination", "notification_status", "silences", "secret", "volume", "recovery_key", "backup_target", "backup_policy", "backup_repository", "volume_standby", "state_backup", "artifact", "issued_certificate", "own_certificate", "certificate_issuer", "registry_login", "config", "network", "published_console", "claims", "service_address", "project", "release", "dns_zone", "dns_zone_status", "preview_settings", "preview", "audit_entry", "maintenance", "slowdowns"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 
@@ -9281,3 +9285,155 @@ class OtherVersion(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OtherVersion: _TypeAlias = OtherVersion  # noqa: Y015
+
+@_typing.final
+class SlowdownRecord(_message.Message):
+    """The latest slowdown of each route of a workload. Since 0.14."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    SLOWDOWNS_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    workload: _builtins.str
+    @_builtins.property
+    def slowdowns(self) -> _containers.RepeatedCompositeFieldContainer[Global___Slowdown]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        workload: _builtins.str = ...,
+        slowdowns: _abc.Iterable[Global___Slowdown] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "slowdowns", b"slowdowns", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SlowdownRecord: _TypeAlias = SlowdownRecord  # noqa: Y015
+
+@_typing.final
+class Slowdown(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTE_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    REPORTED_AT_MS_FIELD_NUMBER: _builtins.int
+    ENDED_AT_MS_FIELD_NUMBER: _builtins.int
+    P95_MS_FIELD_NUMBER: _builtins.int
+    USUAL_FIELD_NUMBER: _builtins.int
+    BOTTLENECK_FIELD_NUMBER: _builtins.int
+    route: _builtins.str
+    """The first host of the route, followed by its first path."""
+    since_ms: _builtins.int
+    reported_at_ms: _builtins.int
+    ended_at_ms: _builtins.int
+    """0 while the route is slow."""
+    p95_ms: _builtins.float
+    @_builtins.property
+    def usual(self) -> Global___UsualTimes: ...
+    @_builtins.property
+    def bottleneck(self) -> Global___Bottleneck: ...
+    def __init__(
+        self,
+        *,
+        route: _builtins.str = ...,
+        since_ms: _builtins.int = ...,
+        reported_at_ms: _builtins.int = ...,
+        ended_at_ms: _builtins.int = ...,
+        p95_ms: _builtins.float = ...,
+        usual: Global___UsualTimes | None = ...,
+        bottleneck: Global___Bottleneck | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["bottleneck", b"bottleneck", "usual", b"usual"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bottleneck", b"bottleneck", "ended_at_ms", b"ended_at_ms", "p95_ms", b"p95_ms", "reported_at_ms", b"reported_at_ms", "route", b"route", "since_ms", b"since_ms", "usual", b"usual"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Slowdown: _TypeAlias = Slowdown  # noqa: Y015
+
+@_typing.final
+class UsualTimes(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    P95_MS_FIELD_NUMBER: _builtins.int
+    SLOW_SHARE_FIELD_NUMBER: _builtins.int
+    p95_ms: _builtins.float
+    slow_share: _builtins.float
+    def __init__(
+        self,
+        *,
+        p95_ms: _builtins.float = ...,
+        slow_share: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["p95_ms", b"p95_ms", "slow_share", b"slow_share"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsualTimes: _TypeAlias = UsualTimes  # noqa: Y015
+
+@_typing.final
+class Bottleneck(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERDICT_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    IS_ASSUMED_FIELD_NUMBER: _builtins.int
+    IS_UNCHANGED_FIELD_NUMBER: _builtins.int
+    COINCIDENCES_FIELD_NUMBER: _builtins.int
+    verdict: _builtins.str
+    service: _builtins.str
+    node_id: _builtins.str
+    limit: _builtins.int
+    """In millicores or MiB."""
+    is_assumed: _builtins.bool
+    is_unchanged: _builtins.bool
+    @_builtins.property
+    def coincidences(self) -> _containers.RepeatedCompositeFieldContainer[Global___Coincidence]: ...
+    def __init__(
+        self,
+        *,
+        verdict: _builtins.str = ...,
+        service: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        limit: _builtins.int = ...,
+        is_assumed: _builtins.bool = ...,
+        is_unchanged: _builtins.bool = ...,
+        coincidences: _abc.Iterable[Global___Coincidence] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coincidences", b"coincidences", "is_assumed", b"is_assumed", "is_unchanged", b"is_unchanged", "limit", b"limit", "node_id", b"node_id", "service", b"service", "verdict", b"verdict"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Bottleneck: _TypeAlias = Bottleneck  # noqa: Y015
+
+@_typing.final
+class Coincidence(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    name: _builtins.str
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Coincidence: _TypeAlias = Coincidence  # noqa: Y015

@@ -40,7 +40,8 @@ ADVICE = {
         host-port-conflict plain-mode plain-mode-local task-traffic-unencrypted ports-left-open ports-fixed
         ports-published""",
     "causes workload-unplaced once a workload is affected": "no-ready-node nodes-unlimited no-docker",
-    "describes the doctor's own run": "what-if-failed problems-omitted",
+    "describes the doctor's own run": "what-if-failed problems-omitted responses-not-checked",
+    "becomes route-slow if it is a lasting change": "responses-slow responses-very-slow",
 }
 ALERTS_WITHOUT_COORDINATOR = {
     "NoLeader": "no-leader no-quorum",

@@ -14,6 +14,7 @@ from cloudless.core.cluster.seeds.host_address import AddressChange
 from cloudless.core.model import NodeNetwork
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.monitoring.loss_report import LossReport
+from cloudless.core.network.requests.path_times import PathTime
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -217,6 +218,19 @@ class BalanceFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SlowRouteFacts:
+    """A coordinator's diagnosis of a slow route. `problem_id` is empty if the route has no warning."""
+
+    route: str
+    problem_id: str = ""
+    p50_ms: float = 0.0
+    responses: int = 0
+    message: str = ""
+    fix: str = ""
+    paths: tuple[PathTime, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """The facts collected from all queried coordinators.
 
@@ -230,6 +244,7 @@ class ClusterFacts:
     - `agents` lists the agent version of each node.
     - `nodes_away` lists the nodes that are offline or still enrolling, each with its phase.
     - `losses` has a what-if report for each reachable node, and `losses_error` is the reason why the analysis failed.
+    - `slow_route_gaps` lists the reasons why `slow_routes` may be incomplete.
     """
 
     coordinators: tuple[CoordinatorFacts, ...] = ()
@@ -250,6 +265,8 @@ class ClusterFacts:
     volumes: tuple[VolumeFacts, ...] = ()
     losses: tuple[LossReport, ...] = ()
     losses_error: str = ""
+    slow_routes: tuple[SlowRouteFacts, ...] = ()
+    slow_route_gaps: tuple[str, ...] = ()
     balance: BalanceFacts | None = None
 
     @property

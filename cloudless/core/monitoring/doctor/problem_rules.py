@@ -74,6 +74,7 @@ _FINDING_BY_KIND = {
     "drain-stuck": "node-warning",
     "reboot-unfinished": "node-warning",
     "volume-move-stuck": "node-warning",
+    "route-slow": "route-slow",
     "route-no-proxy": "proxy-fails",
     "proxy-port-blocked": "proxy-fails",
 }

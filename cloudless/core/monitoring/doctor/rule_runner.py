@@ -35,6 +35,7 @@ from cloudless.core.monitoring.doctor.network_rules import (
     check_public_addresses,
 )
 from cloudless.core.monitoring.doctor.problem_rules import FALLBACK_FINDINGS, merge_problems
+from cloudless.core.monitoring.doctor.slow_route_rules import add_slow_paths, check_slow_routes
 from cloudless.core.monitoring.doctor.storage_rules import check_disks, check_store_space
 from cloudless.core.monitoring.doctor.volume_rules import check_volume_copies
 
@@ -60,6 +61,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_public_addresses,
     check_open_ports,
     check_port_conflicts,
+    check_slow_routes,
     check_duplicate_nodes,
     check_clocks,
     check_volume_copies,
@@ -80,7 +82,7 @@ def diagnose(facts: Facts) -> tuple[Finding, ...]:
         findings += _check_open_file_limits(facts.cluster)
         if facts.cluster.problems_complete:
             findings = [finding for finding in findings if finding.code not in FALLBACK_FINDINGS]
-        findings = merge_problems(facts.cluster.problems, findings)
+        findings = add_slow_paths(facts.cluster, merge_problems(facts.cluster.problems, findings))
         if facts.cluster.problems_omitted:
             findings.append(create_finding("problems-omitted", count=facts.cluster.problems_omitted))
     if facts.datadir:

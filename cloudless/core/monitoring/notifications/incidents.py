@@ -11,6 +11,7 @@ from dataclasses import replace
 from itertools import accumulate
 
 from cloudless.core.model import NotifiedProblem
+from cloudless.core.model.network.slow_route import SLOWDOWN_MEMORY_MS
 from cloudless.core.model.node_condition import DISK_FAILED
 from cloudless.core.monitoring.cluster_problem import CRITICAL, WARNING
 from cloudless.core.monitoring.notifications.messages import shorten
@@ -26,6 +27,7 @@ from cloudless.core.monitoring.problem_groups.faults import (
 )
 from cloudless.core.monitoring.problem_groups.grouping import ProblemGroup
 from cloudless.core.monitoring.problems.rule_guard import RULE_FAILED
+from cloudless.core.monitoring.problems.slow_routes.slow_problems import ROUTE_SLOW
 
 DOWN = "down:"
 RECURRENCE_MS = 3_600_000
@@ -109,6 +111,8 @@ def needs_all_clear(incident: NotifiedProblem, others: Iterable[NotifiedProblem]
     """A rollback is never announced as resolved, and its message is the all-clear of the workloads that it restores."""
     if incident.residual or is_rollback_incident(incident):
         return False
+    if incident.key.startswith(f"{ROUTE_SLOW}/") and now_ms - incident.notified_at_ms >= SLOWDOWN_MEMORY_MS:
+        return False  # The slowdown has become usual, but has not ended.
     rolled_back_at_ms = find_rollback_time_ms(incident, others)
     return rolled_back_at_ms is None or now_ms - rolled_back_at_ms > ROLLBACK_SETTLE_MS
 

@@ -232,6 +232,9 @@ _ROUTES = (
     ProblemKind("route-port-closed", CRITICAL,
         "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
         "port that has never been open, if the workload serves another port."),
+    ProblemKind("route-slow", WARNING,
+        "For five minutes, the 95th percentile of a route's response times has been above both one second and three "
+        "times its usual value. The reason names the bottleneck."),
     ProblemKind("site-maintenance", WARNING,
         "Visitors of a project or a workload see the maintenance page. This is notified only after an hour."),
     ProblemKind("route-no-proxy", CRITICAL, "Routes exist, but no node has a working proxy."),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core.model import PublishedConsole, RecoveryKeyRecord, RunHistory
+from cloudless.core.model import PublishedConsole, RecoveryKeyRecord, RunHistory, SlowdownRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, SHUTTING_DOWN
 from cloudless.core.monitoring.cluster_problem import WARNING, ClusterProblem
 from cloudless.core.monitoring.problems.address_problems import link_address_changes
@@ -34,6 +34,7 @@ from cloudless.core.monitoring.problems.routes.route_problems import find_route_
 from cloudless.core.monitoring.problems.routes.zone_problems import find_zone_problems
 from cloudless.core.monitoring.problems.rule_guard import UNGUARDED, RuleGuard
 from cloudless.core.monitoring.problems.run_problems import find_run_problems
+from cloudless.core.monitoring.problems.slow_routes.slow_problems import find_slow_route_problems
 from cloudless.core.monitoring.problems.standby_problems import find_standby_problems
 from cloudless.core.monitoring.problems.stuck_operations import (
     find_stuck_drains,
@@ -186,6 +187,8 @@ def list_problems(
     problems += guard.run(find_route_problems, view, problems, now_ms, may_see, observed.self_reported)
     problems = guard.run(link_failing_routes, view, problems, now_ms) or problems
     problems = guard.run(name_recent_releases, view, problems) or problems
+    if view.entries_of(SlowdownRecord):
+        problems += guard.run(find_slow_route_problems, view, problems, now_ms, may_see)
     if view.entries_of(PublishedConsole) and not restricted:
         problems += guard.run(find_console_problems, view, now_ms)
     if uses_standbys(view):

@@ -1,4 +1,4 @@
-"""Find the unavailable workloads, such as a database, that may explain why an application fails its requests."""
+"""Find the workloads, such as a database, that may explain why an application's requests fail or are slow."""
 
 from __future__ import annotations
 
@@ -46,9 +46,8 @@ def find_unavailable_dependencies(
             yield UnavailableDependency(f"{record.namespace}/{name}", "does not exist", 0, is_declared=True)
         elif dependency := _examine(facts, neighbors[name]):
             yield dependency._replace(is_declared=True)
-    for name, other in sorted(neighbors.items()):
-        is_candidate = name not in declared and not other.spec.service.routes and not other.spec.schedule
-        dependency = _examine(facts, other) if is_candidate else None
+    for other in _list_undeclared(neighbors, declared):
+        dependency = _examine(facts, other)
         if dependency and abs(dependency.since_ms - since_ms) <= COINCIDENCE_MS:
             yield dependency
 
@@ -58,6 +57,15 @@ def list_dependencies(facts: RouteFacts, record: WorkloadRecord) -> list[str]:
     neighbors = _map_neighbors(facts, record)
     declared = (neighbors[name] for name in _list_declared(record, neighbors) if name in neighbors)
     return [name_of(other) for other in declared if _examine(facts, other) is None]
+
+
+def list_possible_dependencies(
+    facts: RouteFacts, record: WorkloadRecord
+) -> tuple[list[WorkloadRecord], list[WorkloadRecord]]:
+    """Return the declared dependencies, and the workloads that may be undeclared ones."""
+    neighbors = _map_neighbors(facts, record)
+    declared = _list_declared(record, neighbors)
+    return [neighbors[name] for name in declared if name in neighbors], _list_undeclared(neighbors, declared)
 
 
 def find_frozen_workload(facts: RouteFacts, record: WorkloadRecord, since_ms: int) -> str:
@@ -90,6 +98,11 @@ def _list_declared(record: WorkloadRecord, neighbors: dict[str, WorkloadRecord])
                 names.append(after.workload)
                 pending += [neighbors[after.workload]] if after.workload in neighbors else []
     return names
+
+
+def _list_undeclared(neighbors: dict[str, WorkloadRecord], declared: list[str]) -> list[WorkloadRecord]:
+    others = (other for name, other in sorted(neighbors.items()) if name not in declared)
+    return [other for other in others if not other.spec.service.routes and not other.spec.schedule]
 
 
 def _examine(facts: RouteFacts, record: WorkloadRecord) -> UnavailableDependency | None:

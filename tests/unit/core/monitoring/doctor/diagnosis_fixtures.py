@@ -27,6 +27,7 @@ from cloudless.core.monitoring.doctor.facts import (
     CertificateFacts,
     NodeNetworkFacts,
     PortConflictFacts,
+    SlowRouteFacts,
     VolumeFacts,
     WorkloadPortFacts,
 )
@@ -133,6 +134,11 @@ def reported(kind: str, severity: str = "error", nodes: tuple[str, ...] = ("n1",
     return Facts(cluster=replace(_whole(), problems=(problem,)))
 
 
+def with_slow_route(**fields: Any) -> Facts:
+    route = SlowRouteFacts(route="a.test", message="a.test is slow", fix="Fix.", **fields)
+    return Facts(cluster=replace(_whole(), slow_routes=(route,)))
+
+
 def with_unprotected_volume(level: str) -> Facts:
     facts = all_are(version=f"{level}.0", feature_level=level)
     return Facts(cluster=replace(facts.cluster, volumes=(VolumeFacts(name="db", node_id="n1"),)))
@@ -216,6 +222,10 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "route-address-not-checked": lambda: Facts(
         cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",), names=(UNCHECKED_NAME,)),))
     ),
+    "route-slow": lambda: reported("route-slow", "warning"),
+    "responses-very-slow": lambda: with_slow_route(p50_ms=8000, responses=20),
+    "responses-slow": lambda: with_slow_route(p50_ms=100, responses=20),
+    "responses-not-checked": lambda: Facts(cluster=replace(_whole(), slow_route_gaps=("node n1: no connection",))),
     "what-if-failed": lambda: Facts(cluster=replace(_whole(), losses_error="the request timed out")),
     "backups-unwell": lambda: reported("backup-missing"),
     "no-ready-node": lambda: all_are(nodes_ready=0),

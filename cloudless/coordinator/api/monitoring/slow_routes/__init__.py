@@ -1,0 +1,1 @@
+"""Diagnose slow routes from the measurements of the agents."""

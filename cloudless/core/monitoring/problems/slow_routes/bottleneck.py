@@ -1,0 +1,106 @@
+"""Decide which service of a slow route is short of which resource."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+from typing import NamedTuple
+
+from cloudless.core.model import Bottleneck, Verdict, WorkloadRecord
+from cloudless.core.monitoring.problems.routes.dependencies import list_possible_dependencies
+from cloudless.core.monitoring.problems.routes.route_facts import RouteFacts, name_of
+from cloudless.core.monitoring.problems.slow_routes.coincidences import find_top_consumer, list_coincidences
+from cloudless.core.monitoring.problems.slow_routes.readings import Readings
+from cloudless.core.monitoring.problems.slow_routes.shortages import UNCHANGED_FACTOR, Evidence, ShortageAnalysis
+from cloudless.core.monitoring.usage_history.series import MINUTE_MS
+from cloudless.core.state import Task
+
+
+class _Placement(NamedTuple):
+    """The tasks of one service on one node. `is_assumed` marks a dependency that is not declared."""
+
+    tasks: Sequence[Task]
+    is_assumed: bool
+
+
+class _Shortage(NamedTuple):
+    evidence: Evidence
+    bottleneck: Bottleneck
+
+    @property
+    def rank(self) -> tuple[bool, bool, bool, float]:
+        return self.evidence.has_risen, self.evidence.is_own, not self.bottleneck.is_assumed, self.evidence.strength
+
+
+def list_involved_nodes(facts: RouteFacts, record: WorkloadRecord) -> list[str]:
+    """Return the nodes whose readings `find_bottleneck` needs."""
+    return sorted({_get_node_id(placement.tasks[0]) for placement in _list_placements(facts, record, 0)})
+
+
+def find_bottleneck(
+    facts: RouteFacts, record: WorkloadRecord, readings: Readings, previous: Bottleneck | None = None
+) -> Bottleneck:
+    """`previous` is an earlier result for the same slowdown."""
+    placements = list(_list_placements(facts, record, readings.period.since_ms))
+    shortages = [shortage for placement in placements for shortage in _list_shortages(readings, placement)]
+    if any(not placement.is_assumed and placement.tasks[0].desired.workload != record.name for placement in placements):
+        # The project declares dependencies, so a worker that is always busy is probably not one of them.
+        shortages = [other for other in shortages if other.evidence.has_risen or not other.bottleneck.is_assumed]
+    if previous and not readings.period.baseline:
+        shortages = _prefer_previous(shortages, previous)
+    if shortages:
+        bottleneck = _select_victim(readings, shortages)
+    else:
+        is_measured = all(ShortageAnalysis(readings, placement.tasks).is_measured() for placement in placements)
+        bottleneck = Bottleneck(verdict=(Verdict.NONE if placements and is_measured else Verdict.UNKNOWN).value)
+    declared, _ = list_possible_dependencies(facts, record)
+    own_services = [name_of(other) for other in (record, *declared)]
+    return replace(bottleneck, coincidences=list_coincidences(facts.view, record, bottleneck, readings, own_services))
+
+
+def _list_placements(facts: RouteFacts, record: WorkloadRecord, since_ms: int) -> Iterator[_Placement]:
+    """A workload that did not exist while the route was fast is a neighbor, unless it is a declared dependency."""
+    declared, undeclared = list_possible_dependencies(facts, record)
+    assumed = [other for other in undeclared if not since_ms or other.created_at_ms < since_ms - MINUTE_MS]
+    for services, is_assumed in (([record, *declared], False), (assumed, True)):
+        for service in services:
+            tasks = sorted((task for task in facts.list_tasks(service) if task.active), key=_get_node_id)
+            yield from (_Placement(list(group), is_assumed) for _, group in groupby(tasks, _get_node_id))
+
+
+def _get_node_id(task: Task) -> str:
+    return task.desired.node_id
+
+
+def _list_shortages(readings: Readings, placement: _Placement) -> Iterator[_Shortage]:
+    analysis = ShortageAnalysis(readings, placement.tasks)
+    limits = {Verdict.CPU_LIMIT: analysis.limits.cpu_millicores, Verdict.MEMORY_LIMIT: analysis.limits.memory_mb}
+    for verdict, evidence in analysis.find_shortages().items():
+        bottleneck = Bottleneck(
+            verdict=verdict.value,
+            service=analysis.service,
+            node_id=analysis.node_id,
+            limit=limits.get(verdict, 0),
+            is_assumed=placement.is_assumed,
+            is_unchanged=evidence.is_unchanged,
+        )
+        yield _Shortage(evidence, bottleneck)
+
+
+def _prefer_previous(shortages: Sequence[_Shortage], previous: Bottleneck) -> list[_Shortage]:
+    """After an hour, the readings no longer show what rose with the slowdown, but the earlier result does."""
+    confirmed = [
+        other
+        for other in shortages
+        if (other.bottleneck.verdict, other.bottleneck.service) == (previous.verdict, previous.service)
+    ]
+    return confirmed or [other for other in shortages if other.evidence.strength >= UNCHANGED_FACTOR]
+
+
+def _select_victim(readings: Readings, shortages: Sequence[_Shortage]) -> Bottleneck:
+    """A workload that exhausts a host's resource waits for it too, so prefer another one that waits for the same."""
+    best, *others = (other.bottleneck for other in sorted(shortages, key=lambda other: other.rank, reverse=True))
+    if best.is_assumed and find_top_consumer(readings, best) == best.service:
+        return next((other for other in others if (other.verdict, other.node_id) == (best.verdict, best.node_id)), best)
+    return best

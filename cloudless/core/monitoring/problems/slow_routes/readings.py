@@ -1,0 +1,64 @@
+"""Compare the agents' readings during a slow period with those before it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from statistics import fmean, median
+from typing import NamedTuple
+
+from cloudless.core.monitoring.problems.slow_routes.responses import Responses
+from cloudless.core.monitoring.problems.slow_routes.slow_period import SlowPeriod
+from cloudless.core.monitoring.usage_history.series import ABSENT, CPU, MEMORY, MINUTE_MS, SeriesKey
+from cloudless.core.monitoring.usage_history.shortages import SHORTAGE_METRICS
+from cloudless.core.tasks.resource_usage import UNKNOWN
+
+READING_METRICS = (CPU, MEMORY, *sorted(SHORTAGE_METRICS))
+RISE_SHARE_MIN = 0.25
+"""A smaller part of a value is a fluctuation."""
+
+
+class NodeSeries(NamedTuple):
+    """The series of each node, with one value per minute from `start_ms` on."""
+
+    start_ms: int
+    nodes: Mapping[str, Mapping[SeriesKey, Sequence[float]]]
+
+
+class Reading(NamedTuple):
+    """Each value is UNKNOWN if it was not measured."""
+
+    value: float = UNKNOWN
+    before: float = UNKNOWN
+
+    @property
+    def is_known(self) -> bool:
+        return self.value != UNKNOWN
+
+    @property
+    def rise(self) -> float:
+        """The whole value if there is nothing to compare it with."""
+        return self.value - max(0.0, self.before)
+
+    def has_risen(self, rise_min: float) -> bool:
+        return self.before != UNKNOWN and self.rise >= max(rise_min, RISE_SHARE_MIN * self.value)
+
+
+class Readings:
+    def __init__(self, series: NodeSeries, period: SlowPeriod) -> None:
+        self._series = series
+        self.period = period
+
+    def list_owners(self, node_id: str) -> list[str]:
+        return sorted({key.owner for key in self._series.nodes.get(node_id, ()) if key.owner})
+
+    def read(self, node_id: str, owner: str, metric: str) -> Reading:
+        """A workload that was not on the node before the slowdown used nothing there."""
+        values = self._series.nodes.get(node_id, {}).get(SeriesKey(owner, "", metric), ())
+        during = [value for value in self._select(values, self.period.minutes) if value >= 0]
+        earlier = self._select(values, self.period.baseline)
+        before = [max(0.0, value) for value in earlier if value >= 0 or (owner and value == ABSENT)]
+        return Reading(fmean(during) if during else UNKNOWN, median(before) if before else UNKNOWN)
+
+    def _select(self, values: Sequence[float], minutes: Sequence[Responses]) -> list[float]:
+        indexes = ((minute.start_ms - self._series.start_ms) // MINUTE_MS for minute in minutes)
+        return [values[index] for index in indexes if 0 <= index < len(values)]

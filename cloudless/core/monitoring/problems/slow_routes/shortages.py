@@ -1,0 +1,129 @@
+"""Find the resources that one service is short of on one node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cloudless.core.model import Verdict
+from cloudless.core.monitoring.problems.slow_routes.readings import Reading, Readings
+from cloudless.core.monitoring.problems.workloads.crashes import find_history
+from cloudless.core.monitoring.problems.workloads.exhausted_limits import is_exhausted
+from cloudless.core.monitoring.usage_history import shortages as metrics
+from cloudless.core.monitoring.usage_history.series import CPU, MEMORY, NODE
+from cloudless.core.state import Task
+from cloudless.core.tasks.crash_history import FailureReason
+
+THROTTLED_PERCENT = 25.0
+PRESSURE_PERCENT = 10.0
+"""Pressure is a share of the minute, so a service that is mostly idle shows little even if every request waits."""
+HOST_PRESSURE_PERCENT = 25.0
+STEAL_PERCENT = 10.0
+UNCHANGED_FACTOR = 2
+"""A level that the route has tolerated before counts only at this multiple of its threshold."""
+REFAULT_BYTES_PER_S = 1e6
+_PRESSURES = (metrics.CPU_PRESSURE, metrics.MEMORY_PRESSURE, metrics.IO_PRESSURE)
+
+
+class Evidence(NamedTuple):
+    """`is_own` is false for a reading of the whole host. `strength` is the reading as a multiple of its threshold."""
+
+    has_risen: bool
+    is_own: bool
+    strength: float
+    is_unchanged: bool = False
+
+
+class ShortageAnalysis:
+    """`tasks` are the service's active tasks on the node."""
+
+    def __init__(self, readings: Readings, tasks: Sequence[Task]) -> None:
+        self._readings = readings
+        self._tasks = tasks
+        desired = tasks[0].desired
+        self.node_id = desired.node_id
+        self.service = f"{desired.namespace}/{desired.workload}"
+        self.limits = desired.spec.limits
+
+    def find_shortages(self) -> dict[Verdict, Evidence]:
+        return self._find_cpu_shortages() | (self._find_memory_shortage() or self._find_disk_shortage())
+
+    def is_measured(self) -> bool:
+        """Return whether the absence of a shortage proves anything."""
+        knows_throttling = not self.limits.cpu_millicores or self._read(metrics.CPU_THROTTLED).is_known
+        return knows_throttling and all(map(self._is_pressure_measured, _PRESSURES))
+
+    def _is_pressure_measured(self, metric: str) -> bool:
+        return self._read(metric).is_known or 0 <= self._read(metric, NODE).value < PRESSURE_PERCENT
+
+    def _find_cpu_shortages(self) -> dict[Verdict, Evidence]:
+        """Throttling also counts as CPU pressure, so it takes precedence unless only the pressure has risen."""
+        throttling, pressure = self._assess_throttling(), self._assess_pressure(metrics.CPU_PRESSURE)
+        steal = _assess(self._read(metrics.CPU_STEAL, NODE), STEAL_PERCENT, is_own=False)
+        if pressure and not pressure.is_own and self._is_any_workload_throttled():
+            pressure = None
+        if pressure and throttling and throttling.has_risen >= pressure.has_risen:
+            pressure = None
+        if pressure and steal and steal.has_risen >= pressure.has_risen:
+            steal, pressure = steal._replace(is_own=pressure.is_own), None
+        found = {Verdict.CPU_LIMIT: throttling, Verdict.HOST_CPU: pressure, Verdict.CPU_STEAL: steal}
+        return {verdict: evidence for verdict, evidence in found.items() if evidence}
+
+    def _assess_throttling(self) -> Evidence | None:
+        if not self.limits.cpu_millicores:
+            return None
+        throttled, usage = self._read(metrics.CPU_THROTTLED), self._read(CPU)
+        if throttled.is_known:
+            # A task that runs in short bursts reaches its limit in few periods, but then waits for long.
+            is_waiting = self._read(metrics.CPU_PRESSURE).value >= PRESSURE_PERCENT
+            return _assess(throttled, PRESSURE_PERCENT if is_waiting else THROTTLED_PERCENT)
+        is_at_limit = is_exhausted(usage.value / len(self._tasks), self.limits.cpu_millicores)
+        return Evidence(usage.has_risen(0), True, 1) if is_at_limit else None
+
+    def _is_any_workload_throttled(self) -> bool:
+        owners = self._readings.list_owners(self.node_id)
+        return any(self._read(metrics.CPU_THROTTLED, owner).value >= THROTTLED_PERCENT for owner in owners)
+
+    def _find_memory_shortage(self) -> dict[Verdict, Evidence]:
+        if self._was_killed():
+            verdict = Verdict.MEMORY_LIMIT if self.limits.memory_mb else Verdict.HOST_MEMORY
+            return {verdict: Evidence(True, True, 100 / PRESSURE_PERCENT)}
+        memory, disk = self._assess_pressure(metrics.MEMORY_PRESSURE), self._assess_pressure(metrics.IO_PRESSURE)
+        if self._is_thrashing() and (memory or disk):
+            return {Verdict.MEMORY_LIMIT: max(filter(None, (memory, disk)))}
+        if memory is None or (disk and disk.has_risen and not memory.has_risen):
+            return {}
+        is_at_limit = is_exhausted(self._read(MEMORY).value / len(self._tasks), self.limits.memory_mb * 2**20)
+        return {Verdict.MEMORY_LIMIT if is_at_limit else Verdict.HOST_MEMORY: memory}
+
+    def _was_killed(self) -> bool:
+        crashes = filter(None, map(find_history, self._tasks))
+        start_ms = self._readings.period.start_ms
+        return any(crash.reason == FailureReason.OUT_OF_MEMORY and crash.last_at_ms >= start_ms for crash in crashes)
+
+    def _is_thrashing(self) -> bool:
+        """Return whether the service's limit makes it read its own files again, which looks like a slow disk."""
+        refaults, disk = self._read(metrics.MEMORY_LIMIT_REFAULTS), self._read(metrics.DISK_BYTES)
+        is_most_traffic = refaults.value > 0 and 0 < disk.value <= 2 * refaults.value
+        return bool(self.limits.memory_mb) and (refaults.value >= REFAULT_BYTES_PER_S or is_most_traffic)
+
+    def _find_disk_shortage(self) -> dict[Verdict, Evidence]:
+        evidence = self._assess_pressure(metrics.IO_PRESSURE)
+        return {Verdict.DISK: evidence} if evidence else {}
+
+    def _assess_pressure(self, metric: str) -> Evidence | None:
+        """A host's pressure may come from any of its processes, so it counts only if the service has no reading."""
+        if (own := self._read(metric)).is_known:
+            return _assess(own, PRESSURE_PERCENT)
+        return _assess(self._read(metric, NODE), HOST_PRESSURE_PERCENT, is_own=False)
+
+    def _read(self, metric: str, owner: str | None = None) -> Reading:
+        return self._readings.read(self.node_id, self.service if owner is None else owner, metric)
+
+
+def _assess(reading: Reading, threshold: float, *, is_own: bool = True) -> Evidence | None:
+    has_risen = reading.has_risen(threshold / 2)
+    is_unchanged = reading.before >= 0 and not has_risen
+    if reading.value < threshold * (UNCHANGED_FACTOR if is_unchanged else 1):
+        return None
+    return Evidence(has_risen, is_own, reading.value / threshold, is_unchanged)
