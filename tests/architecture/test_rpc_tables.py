@@ -14,6 +14,7 @@ CHANGED = {
         "cloudless.rpc.v1.EventService/ListEvents",  # Users who are bound to namespaces may list events.
         "cloudless.rpc.v1.BackupService/FetchBackup",  # Coordinators copy each other's backups.
     },
+    "catalog": {"LIST_ROUTES"},  # An attempt may take longer, because the coordinator queries the proxies.
 }
 """The keys whose entries differ from release 0.4.0 on purpose, by table."""
 OLD_IMPORTS = """
