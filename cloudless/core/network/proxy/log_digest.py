@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from collections import Counter, defaultdict
 from collections.abc import Mapping
-from http import HTTPStatus
 
 from cloudless.core.model import RequestLogMode
 from cloudless.core.network.proxy.caddy_config_snippets import Json
@@ -34,6 +33,7 @@ LINES_PER_S_MAX = 500
 """The limit for a workload's ordinary requests. Its failed and slow requests have a separate limit of the same size."""
 SLOW_MS = 1000
 
+_CLIENT_ERROR, _SERVER_ERROR = 400, 500
 _DAMAGE = (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError)
 
 
@@ -93,9 +93,9 @@ class LogDigest:
 
     def _keep(self, served: ServedRoute, entry: Json, outcome: Outcome) -> None:
         is_slow = outcome.duration_ms >= SLOW_MS and not is_stream(entry)
-        if is_asset(entry) and outcome.status < HTTPStatus.BAD_REQUEST and outcome.duration_ms < SLOW_MS:
+        if is_asset(entry) and outcome.status < _CLIENT_ERROR and outcome.duration_ms < SLOW_MS:
             return
-        is_notable = is_slow or outcome.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        is_notable = is_slow or outcome.status >= _SERVER_ERROR
         if self._limiter.admit(served.owner, entry["ts"] // NS_PER_MS, is_notable=is_notable):
             self.batch.requests.append(self._build_request(served, entry, outcome))
         else:
