@@ -71,7 +71,9 @@ def test_an_id_leads_to_its_line(cluster):
     (first_task,) = cluster.tasks("web")
     assert {line.task_id for line in followed.requests} == {first_task.desired.id}
     release(cluster, "2")
-    cluster.until(lambda: first_task.desired.id not in [task.desired.id for task in cluster.tasks("web")], "the task is replaced")
+    cluster.until(
+        lambda: first_task.desired.id not in [task.desired.id for task in cluster.tasks("web")], "the task is replaced"
+    )
     assert are_all_found()
 
     cluster.stop("agent-1")

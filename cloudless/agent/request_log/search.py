@@ -18,7 +18,6 @@ from cloudless.core.network.requests.path_times import PathTimes
 from cloudless.core.network.requests.request_filter import RequestFilter
 
 
-
 class RequestSearch:
     """`gaps` has the gaps that the filter covers, by namespace. It grows when the search finds an unreadable block."""
 
@@ -71,4 +70,6 @@ class RequestSearch:
         lines = self._archive.read_lines(block)
         if not may_contain(lines, self._wanted.id or self._wanted.route):
             return []
-        return [entry for entry in decode_lines(lines) if entry[0] <= block.last_sequence and self._wanted.matches(entry[1])]
+        return [
+            entry for entry in decode_lines(lines) if entry[0] <= block.last_sequence and self._wanted.matches(entry[1])
+        ]

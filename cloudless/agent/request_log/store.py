@@ -46,7 +46,12 @@ class RequestStore:
     """If `is_enabled` is false, the store deletes its archive. It also removes the requests of routes without a log."""
 
     def __init__(
-        self, archive: RequestArchive, list_routes: Callable[[], Sequence[ServedRoute]], clock: Clock, *, is_enabled: bool
+        self,
+        archive: RequestArchive,
+        list_routes: Callable[[], Sequence[ServedRoute]],
+        clock: Clock,
+        *,
+        is_enabled: bool,
     ) -> None:
         self.archive = archive
         self.is_enabled = is_enabled

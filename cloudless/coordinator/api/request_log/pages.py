@@ -14,7 +14,11 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from cloudless.errors import FieldViolation, InvalidSpec
-from cloudless.rpc.v1.agent_request_log_pb2 import ReadStoredRequestsRequest, ReadStoredRequestsResponse, StoredRequestFilter
+from cloudless.rpc.v1.agent_request_log_pb2 import (
+    ReadStoredRequestsRequest,
+    ReadStoredRequestsResponse,
+    StoredRequestFilter,
+)
 from cloudless.rpc.v1.request_log_pb2 import ListRequestsResponse
 
 _INT64_END = 1 << 63

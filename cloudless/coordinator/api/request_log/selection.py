@@ -25,7 +25,9 @@ def select_scopes(view: View, namespace: str, workloads: Sequence[str]) -> dict[
         return {f"{namespace}/{name}": 0 for name in workloads} or {namespace: 0}
     if not workloads:
         records = [entry.record for key, entry in view.workloads.items() if namespace in ("", key[0])]
-    return {f"{record.namespace}/{record.name}": record.created_at_ms for record in records if may_see(record.namespace)}
+    return {
+        f"{record.namespace}/{record.name}": record.created_at_ms for record in records if may_see(record.namespace)
+    }
 
 
 def exclude_unlogged_routes(view: View, wanted: RequestFilter) -> tuple[RequestFilter, list[RequestOmission]]:
