@@ -28,7 +28,7 @@ from cloudless.core.tasks.resource_usage import UNKNOWN
 CHUNKS_PER_BATCH = 16
 """One megabyte of the log."""
 BATCHES_PER_POLL_MAX = 50
-"""Enough for three full files, which is all that can be readable at once."""
+"""Enough for three full files, which is the most that a poll can find."""
 FORMER_ROUTES_MAX = 256
 """The number of removed routes whose last requests are still recognized."""
 _PAUSE_S = 0.001

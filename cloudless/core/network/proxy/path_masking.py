@@ -1,6 +1,6 @@
 """Generate the log filter with which Caddy shortens a path and masks its secrets, before the path reaches a disk.
 
-A word is a run of the characters of Base64, so dots and slashes end it. A long word is masked if it contains a UUID or
+A word is a run of Base64 characters between dots and slashes. A long word is masked if it contains a UUID or
 a long hexadecimal number, or if it changes between digits, capitals and lowercase letters in ways that names rarely do.
 
 Go's regular expressions have no lookahead, so long words are marked first. This is also cheap, because Go skips an
