@@ -100,7 +100,8 @@ class BottleneckDescription:
 
     def _suggest_remedy(self) -> str:
         service, node = self._bottleneck.service, self._bottleneck.node_id
-        requests = f"`cloudless logs --requests --slower-than 1s -p {self._record.namespace}`"
+        workload = qualified(self._record.namespace, self._record.name)
+        requests = f"`cloudless workload logs {workload} --requests --slower-than 1s`"
         remedies: dict[str, str] = {
             Verdict.CPU_LIMIT: f"Raise or remove {self._name_limit('cpu', service)}, and deploy it again.",
             Verdict.HOST_CPU: self._suggest_sharing("cpu", "CPUs"),
@@ -108,8 +109,8 @@ class BottleneckDescription:
             Verdict.MEMORY_LIMIT: f"Raise {self._name_limit('memory', service)}, and deploy it again.",
             Verdict.HOST_MEMORY: self._suggest_sharing("memory", "memory"),
             Verdict.DISK: self._suggest_disk_remedy(),
-            Verdict.NONE: "Look for a slow query, a lock, a slow external service or too few workers. Run "
-            f"`cloudless doctor` for the paths with the most total time, and {requests} for the requests.",
+            Verdict.NONE: "Check the paths with the most total time, which `cloudless doctor` lists, for a slow "
+            f"query, a lock, a slow external service or too few workers. Run {requests} to see the slow requests.",
         }
         return remedies.get(
             self._bottleneck.verdict,

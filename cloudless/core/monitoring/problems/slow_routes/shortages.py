@@ -19,6 +19,8 @@ PRESSURE_PERCENT = 10.0
 """Pressure is a share of the minute, so a service that is mostly idle shows little even if every request waits."""
 HOST_PRESSURE_PERCENT = 25.0
 STEAL_PERCENT = 10.0
+IDLE_MILLICORES = 20
+"""A service that uses less CPU time is waiting for something else, however busy its host is."""
 UNCHANGED_FACTOR = 2
 """A level that the route has tolerated before counts only at this multiple of its threshold."""
 REFAULT_BYTES_PER_S = 1e6
@@ -60,8 +62,11 @@ class ShortageAnalysis:
         """Throttling also counts as CPU pressure, so it takes precedence unless only the pressure has risen."""
         throttling, pressure = self._assess_throttling(), self._assess_pressure(metrics.CPU_PRESSURE)
         steal = _assess(self._read(metrics.CPU_STEAL, NODE), STEAL_PERCENT, is_own=False)
-        if pressure and not pressure.is_own and self._is_any_workload_throttled():
+        is_idle = 0 <= self._read(CPU).value < IDLE_MILLICORES
+        if pressure and not pressure.is_own and (is_idle or self._is_any_workload_throttled()):
             pressure = None
+        if is_idle and not pressure:
+            steal = None
         if pressure and throttling and throttling.has_risen >= pressure.has_risen:
             pressure = None
         if pressure and steal and steal.has_risen >= pressure.has_risen:

@@ -85,6 +85,18 @@ CASES = {
         DB,
     ),
     "steal time": ({(NODE, CPU_STEAL): (1, 40), (WEB, CPU_PRESSURE): (1, 30)}, "cpu-steal", WEB),
+    "steal time, which tasks do not see as pressure": (
+        {(NODE, CPU_STEAL): (1, 40), (DB, CPU): (300, 300)},
+        "cpu-steal",
+        DB,
+    ),
+    "steal time and idle services": ({(NODE, CPU_STEAL): (1, 40)}, "none", ""),
+    "a busy host and idle services": (NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60)}, "unknown", ""),
+    "a busy host and a busy service": (
+        NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60), (DB, CPU): (90, 80)},
+        "host-cpu",
+        DB,
+    ),
     "a slow disk": (SLOW_DISK, "disk", DB),
     "a slow disk and constant throttling": (SLOW_DISK | {(DB, CPU_THROTTLED): (95, 100)}, "disk", DB),
     "thrashing": (
@@ -104,7 +116,7 @@ CASES = {
     "only the host's pressure, which is low": (NO_TASK_PRESSURE, "none", ""),
     "only the host's pressure, which is high": (NO_TASK_PRESSURE | {(NODE, IO_PRESSURE): (0, 80)}, "disk", WEB),
     "the host's pressure comes from a throttled neighbor": (
-        NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60), (HOG, CPU_THROTTLED): (0, 100)},
+        NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60), (HOG, CPU_THROTTLED): (0, 100), (DB, CPU): (90, 80)},
         "unknown",
         "",
     ),

@@ -72,6 +72,7 @@ def test_the_start_and_the_end_of_a_slowdown(script, changes):
     assert list_changes(script) == changes
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rate", [25, 60, 200])
 @pytest.mark.parametrize(("median_ms", "slow_share"), [(50, 0.01), (50, 0.04), (50, 0.06), (320, 0), (2000, 0)])
 def test_noise_raises_no_warning(rate, median_ms, slow_share):
