@@ -66,7 +66,7 @@ def has_slowed_down(minutes: Sequence[Responses], usual: UsualTimes) -> bool:
 
 
 def estimate_usual_times(minutes: Sequence[Responses], day: Sequence[Responses]) -> UsualTimes | None:
-    """Return None if there was too little normal traffic. Periods count by their responses, so quiet nights count little."""
+    """Return None if there was too little normal traffic. Each period is weighted by its number of responses."""
     older = [step for step in day if step.start_ms + DAY.step_minutes * MINUTE_MS <= minutes[0].start_ms]
     periods = [period for period in (*older, *minutes[:-SLOW_MINUTES]) if period.total]
     if not periods:
