@@ -12,7 +12,7 @@ from cloudless.core.monitoring.problems.routes.dependencies import list_possible
 from cloudless.core.monitoring.problems.routes.route_facts import RouteFacts, name_of
 from cloudless.core.monitoring.problems.slow_routes.coincidences import find_top_consumer, list_coincidences
 from cloudless.core.monitoring.problems.slow_routes.readings import Readings
-from cloudless.core.monitoring.problems.slow_routes.shortages import UNCHANGED_FACTOR, Evidence, ShortageAnalysis
+from cloudless.core.monitoring.problems.slow_routes.shortages import Evidence, ShortageAnalysis
 from cloudless.core.monitoring.usage_history.series import MINUTE_MS
 from cloudless.core.state import Task
 
@@ -44,11 +44,14 @@ def find_bottleneck(
     """`previous` is an earlier result for the same slowdown."""
     placements = list(_list_placements(facts, record, readings.period.since_ms))
     shortages = [shortage for placement in placements for shortage in _list_shortages(readings, placement)]
+    confirmed = _list_confirmed(shortages, previous) if previous else []
     if any(not placement.is_assumed and placement.tasks[0].desired.workload != record.name for placement in placements):
         # The project declares dependencies, so a worker that is always busy is probably not one of them.
         shortages = [other for other in shortages if other.evidence.has_risen or not other.bottleneck.is_assumed]
-    if previous and not readings.period.baseline:
-        shortages = _prefer_previous(shortages, previous)
+    if previous and not any(other.evidence.has_risen for other in shortages):
+        # After an hour or a restart of the agent, only the earlier result shows what rose with the slowdown.
+        is_ruled_out = previous.verdict == Verdict.NONE
+        shortages = confirmed or [other for other in shortages if other.evidence.is_saturated or not is_ruled_out]
     if shortages:
         bottleneck = _select_victim(readings, shortages)
     else:
@@ -88,14 +91,12 @@ def _list_shortages(readings: Readings, placement: _Placement) -> Iterator[_Shor
         yield _Shortage(evidence, bottleneck)
 
 
-def _prefer_previous(shortages: Sequence[_Shortage], previous: Bottleneck) -> list[_Shortage]:
-    """After an hour, the readings no longer show what rose with the slowdown, but the earlier result does."""
-    confirmed = [
-        other
-        for other in shortages
-        if (other.bottleneck.verdict, other.bottleneck.service) == (previous.verdict, previous.service)
+def _list_confirmed(shortages: Sequence[_Shortage], previous: Bottleneck) -> list[_Shortage]:
+    return [
+        _Shortage(evidence, replace(bottleneck, is_unchanged=previous.is_unchanged))
+        for evidence, bottleneck in shortages
+        if (bottleneck.verdict, bottleneck.service) == (previous.verdict, previous.service)
     ]
-    return confirmed or [other for other in shortages if other.evidence.strength >= UNCHANGED_FACTOR]
 
 
 def _select_victim(readings: Readings, shortages: Sequence[_Shortage]) -> Bottleneck:

@@ -30,7 +30,7 @@ _SHARED_RESOURCES: dict[str, tuple[str, float]] = {
 }
 """The series that shows who uses a resource of the host, and the least usage that is worth naming."""
 HOST_SHARE_MIN = 0.25
-"""A neighbor that accounts for less of the host's usage does not explain it."""
+"""A neighbor that accounts for less of the host's usage, or of its rise, does not explain it."""
 
 
 def list_coincidences(
@@ -57,8 +57,11 @@ def find_top_consumer(readings: Readings, bottleneck: Bottleneck) -> str:
         owner: readings.read(bottleneck.node_id, owner, metric) for owner in readings.list_owners(bottleneck.node_id)
     }
     host = readings.read(bottleneck.node_id, NODE, metric)
-    if risen := {owner: usage.rise for owner, usage in usages.items() if usage.has_risen(usage_min)}:
+    rise_min = max(usage_min, HOST_SHARE_MIN * host.rise)
+    if risen := {owner: usage.rise for owner, usage in usages.items() if usage.has_risen(rise_min)}:
         return max(risen, key=risen.__getitem__)
+    if not host.is_known:  # Without the host's total, steady usage may be a negligible part of it.
+        usages = {owner: usage for owner, usage in usages.items() if not usage.is_steady(rise_min)}
     level_min = max(usage_min, HOST_SHARE_MIN * host.value)
     levels = {owner: usage.value for owner, usage in usages.items() if usage.value >= level_min}
     return max(levels, key=levels.__getitem__, default="")

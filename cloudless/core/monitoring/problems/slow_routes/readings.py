@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from cloudless.core.monitoring.problems.slow_routes.responses import Responses
 from cloudless.core.monitoring.problems.slow_routes.slow_period import SlowPeriod
-from cloudless.core.monitoring.usage_history.series import ABSENT, CPU, MEMORY, MINUTE_MS, SeriesKey
-from cloudless.core.monitoring.usage_history.shortages import SHORTAGE_METRICS
+from cloudless.core.monitoring.usage_history.series import ABSENT, CPU, MEMORY, MINUTE_MS, NODE, SeriesKey
+from cloudless.core.monitoring.usage_history.shortages import CPU_PRESSURE, SHORTAGE_METRICS
 from cloudless.core.tasks.resource_usage import UNKNOWN
 
 READING_METRICS = (CPU, MEMORY, *sorted(SHORTAGE_METRICS))
@@ -42,6 +42,9 @@ class Reading(NamedTuple):
     def has_risen(self, rise_min: float) -> bool:
         return self.before != UNKNOWN and self.rise >= max(rise_min, RISE_SHARE_MIN * self.value)
 
+    def is_steady(self, rise_min: float) -> bool:
+        return self.before != UNKNOWN and not self.has_risen(rise_min)
+
 
 class Readings:
     def __init__(self, series: NodeSeries, period: SlowPeriod) -> None:
@@ -52,13 +55,21 @@ class Readings:
         return sorted({key.owner for key in self._series.nodes.get(node_id, ()) if key.owner})
 
     def read(self, node_id: str, owner: str, metric: str) -> Reading:
-        """A workload that was not on the node before the slowdown used nothing there."""
-        values = self._series.nodes.get(node_id, {}).get(SeriesKey(owner, "", metric), ())
-        during = [value for value in self._select(values, self.period.minutes) if value >= 0]
-        earlier = self._select(values, self.period.baseline)
-        before = [max(0.0, value) for value in earlier if value >= 0 or (owner and value == ABSENT)]
+        """A workload that was not on the node before the slowdown used nothing there.
+
+        The shortage series are also ABSENT before a restart of the agent, but then those of the host are too.
+        """
+        series = self._series.nodes.get(node_id, {})
+        values = series.get(SeriesKey(owner, "", metric), ())
+        host = series.get(SeriesKey(NODE, "", CPU_PRESSURE), ())
+        during = [values[index] for index in self._list_indexes(self.period.minutes, values) if values[index] >= 0]
+        before = [
+            max(0.0, values[index])
+            for index in self._list_indexes(self.period.baseline, values)
+            if values[index] >= 0 or (owner and values[index] == ABSENT and host and host[index] != ABSENT)
+        ]
         return Reading(fmean(during) if during else UNKNOWN, median(before) if before else UNKNOWN)
 
-    def _select(self, values: Sequence[float], minutes: Sequence[Responses]) -> list[float]:
+    def _list_indexes(self, minutes: Sequence[Responses], values: Sequence[float]) -> list[int]:
         indexes = ((minute.start_ms - self._series.start_ms) // MINUTE_MS for minute in minutes)
-        return [values[index] for index in indexes if 0 <= index < len(values)]
+        return [index for index in indexes if 0 <= index < len(values)]

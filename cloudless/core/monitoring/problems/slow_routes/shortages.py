@@ -21,8 +21,8 @@ HOST_PRESSURE_PERCENT = 25.0
 STEAL_PERCENT = 10.0
 IDLE_MILLICORES = 20
 """A service that uses less CPU time is waiting for something else, however busy its host is."""
-UNCHANGED_FACTOR = 2
-"""A level that the route has tolerated before counts only at this multiple of its threshold."""
+SATURATED_PERCENT = 50.0
+"""A level that the route has tolerated before counts only from here. A healthy database often waits for fsync."""
 REFAULT_BYTES_PER_S = 1e6
 _PRESSURES = (metrics.CPU_PRESSURE, metrics.MEMORY_PRESSURE, metrics.IO_PRESSURE)
 
@@ -34,6 +34,7 @@ class Evidence(NamedTuple):
     is_own: bool
     strength: float
     is_unchanged: bool = False
+    is_saturated: bool = True
 
 
 class ShortageAnalysis:
@@ -95,6 +96,8 @@ class ShortageAnalysis:
             return {verdict: Evidence(True, True, 100 / PRESSURE_PERCENT)}
         memory, disk = self._assess_pressure(metrics.MEMORY_PRESSURE), self._assess_pressure(metrics.IO_PRESSURE)
         if self._is_thrashing() and (memory or disk):
+            if disk and disk.has_risen and self._read(metrics.MEMORY_LIMIT_REFAULTS).is_steady(0):
+                return {}  # It reads no more than before, but each read takes longer.
             return {Verdict.MEMORY_LIMIT: max(filter(None, (memory, disk)))}
         if memory is None or (disk and disk.has_risen and not memory.has_risen):
             return {}
@@ -127,8 +130,7 @@ class ShortageAnalysis:
 
 
 def _assess(reading: Reading, threshold: float, *, is_own: bool = True) -> Evidence | None:
-    has_risen = reading.has_risen(threshold / 2)
-    is_unchanged = reading.before >= 0 and not has_risen
-    if reading.value < threshold * (UNCHANGED_FACTOR if is_unchanged else 1):
+    is_unchanged, is_saturated = reading.is_steady(threshold / 2), reading.value >= SATURATED_PERCENT
+    if reading.value < threshold or (is_unchanged and not is_saturated):
         return None
-    return Evidence(has_risen, is_own, reading.value / threshold, is_unchanged)
+    return Evidence(reading.has_risen(threshold / 2), is_own, reading.value / threshold, is_unchanged, is_saturated)

@@ -58,6 +58,7 @@ def diagnose(shop, values, *, has_baseline=True, previous=None):
     quiet = {
         (owner, metric): (0, 0) for owner in (NODE, WEB, DB, WORKER) for metric in (CPU, MEMORY, *SHORTAGE_METRICS)
     }
+    del quiet[NODE, DISK_BYTES]  # A host has no such series.
     series = {
         SeriesKey(owner, "", metric): [before] * 10 + [during] * 5
         for (owner, metric), (before, during) in (quiet | values).items()
@@ -108,6 +109,12 @@ CASES = {
     "a host that swaps": ({(WEB, MEMORY_PRESSURE): (0, 30), (WEB, IO_PRESSURE): (0, 60)}, "host-memory", WEB),
     "a slow query": ({(DB, CPU): (20, 400)}, "none", ""),
     "a slow query on a host that is always a little busy": ({(WEB, CPU_PRESSURE): (14, 16)}, "none", ""),
+    "a slow query in a database that always waits for fsync": ({(DB, IO_PRESSURE): (28, 30)}, "none", ""),
+    "a slow disk under a database that is always larger than its cache": (
+        {(DB, IO_PRESSURE): (5, 80), (DB, MEMORY_PRESSURE): (1, 20), (DB, MEMORY_LIMIT_REFAULTS): (3e6, 2e6)},
+        "disk",
+        DB,
+    ),
     "only other processes wait": ({(NODE, IO_PRESSURE): (0, 80)}, "none", ""),
     "a worker that is always throttled": ({(WORKER, CPU_THROTTLED): (100, 100)}, "none", ""),
     "no pressure at all": (NO_PRESSURE, "unknown", ""),
@@ -156,6 +163,38 @@ def test_the_verdict_remains_when_the_readings_before_the_slowdown_have_expired(
     values = {(DB, IO_PRESSURE): (0, 15), (DB, CPU_THROTTLED): (90, 90)}
     previous = Bottleneck(verdict="disk", service=DB)
     assert diagnose(build_store(), values, has_baseline=False, previous=previous).verdict == "disk"
+
+
+@pytest.mark.parametrize(
+    ("values", "previous"),
+    [
+        ({(DB, IO_PRESSURE): (0, 30)}, Bottleneck(verdict="none")),
+        ({(DB, IO_PRESSURE): (0, 60)}, Bottleneck(verdict="disk", service=DB, node_id="h1", is_unchanged=True)),
+        ({(WORKER, IO_PRESSURE): (0, 90)}, Bottleneck(verdict="disk", service=WORKER, node_id="h1", is_assumed=True)),
+    ],
+)
+def test_neither_time_nor_a_restart_of_the_agent_changes_the_verdict(values, previous):
+    assert diagnose(build_store(), values, has_baseline=False, previous=previous) == previous
+    assert diagnose(build_store(), forget_earlier_readings(values), previous=previous) == previous
+
+
+def forget_earlier_readings(values):
+    """An agent does not save the shortage series, so they are ABSENT before its restart."""
+    quiet = {(owner, metric): (0, 0) for owner in (NODE, WEB, DB, WORKER) for metric in SHORTAGE_METRICS}
+    return {key: (ABSENT, during) for key, (_, during) in (quiet | values).items()}
+
+
+@pytest.mark.parametrize(
+    ("values", "neighbors"),
+    [
+        pytest.param(BUSY_NEIGHBOR | {(NODE, CPU): (1500, 2000), (HOG, CPU): (0, 400)}, [HOG], id="the last free CPU"),
+        pytest.param(BUSY_NEIGHBOR | {(NODE, CPU): (100, 2000), (HOG, CPU): (20, 250)}, [], id="a build on the host"),
+        pytest.param(SLOW_DISK | {(HOG, DISK_BYTES): (2e6, 2e6)}, [], id="steady disk traffic"),
+        pytest.param(SLOW_DISK | {(HOG, DISK_BYTES): (2e6, 9e7)}, [HOG], id="new disk traffic"),
+    ],
+)
+def test_a_neighbor_is_named_only_if_it_explains_the_shortage(values, neighbors):
+    assert [coincidence.name for coincidence in diagnose(build_store(), values).coincidences] == neighbors
 
 
 def test_an_out_of_memory_kill_needs_no_readings():
