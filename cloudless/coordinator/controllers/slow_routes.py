@@ -27,7 +27,7 @@ from cloudless.core.monitoring.problems.slow_routes.records import (
 )
 from cloudless.core.monitoring.problems.slow_routes.responses import Responses, add_responses
 from cloudless.core.monitoring.problems.slow_routes.slow_period import SlowPeriod, select_slowdown
-from cloudless.core.monitoring.problems.slow_routes.slow_problems import INTERRUPTION_KINDS
+from cloudless.core.monitoring.problems.slow_routes.slow_problems import is_interruption
 from cloudless.core.monitoring.usage_history.route_traffic import RouteKey
 from cloudless.core.monitoring.usage_history.series import DAY, HOUR, MINUTE_MS, Resolution
 from cloudless.core.network.requests.path_times import PathTime
@@ -95,7 +95,7 @@ class SlowRouteController:
 
     def _omit_interrupted(self, sites: Sequence[WorkloadRecord], now_ms: int) -> list[WorkloadRecord]:
         """Also skip the minutes after an outage, whose requests would count as a slowdown."""
-        problems = [problem for problem in self._list_problems() if problem.kind in INTERRUPTION_KINDS] if sites else []
+        problems = list(filter(is_interruption, self._list_problems())) if sites else []
         interrupted = self._interrupted_at_ms | {name: now_ms for problem in problems for name in problem.workloads}
         settle_ms = rule.RECOVERY_MINUTES * MINUTE_MS + POLL_OFFSET_MS
         self._interrupted_at_ms = {

@@ -8,7 +8,7 @@ from enum import StrEnum
 from cloudless.core.model.unknown_fields import Evolving, Record
 
 SLOWDOWN_MEMORY_MS = 24 * 3_600_000
-"""A slowdown that lasts this long becomes usual. One that has ended supplies the usual times for this long."""
+"""A slowdown that lasts this long becomes usual."""
 
 
 class Verdict(StrEnum):

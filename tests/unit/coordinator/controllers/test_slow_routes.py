@@ -155,6 +155,16 @@ async def test_a_long_incident_does_not_spoil_the_usual_times_of_the_next(monkey
 
 
 @virtually
+async def test_a_route_that_stays_slow_is_not_reported_again_after_every_quiet_night(monkeypatch):
+    async with serving_site(monkeypatch) as site:
+        await site.run(10, FAST)
+        assert len(await site.run(45, SLOW) + await site.run(35, IDLE)) == 2
+        asyncio.get_running_loop().freeze(6 * 3600)
+        site.destination.now_s += 6 * 3600
+        assert await site.run(10, SLOW) == []
+
+
+@virtually
 async def test_unreachable_proxies_and_a_pause_cause_no_all_clear(monkeypatch):
     async with serving_site(monkeypatch) as site:
         await site.run(10, FAST)
@@ -169,7 +179,7 @@ async def test_unreachable_proxies_and_a_pause_cause_no_all_clear(monkeypatch):
         assert [problem.reason for problem in site.list_problems()] == ["cpu-limit"]
 
 
-@pytest.mark.parametrize("kind", ["route-failing", "site-maintenance"])
+@pytest.mark.parametrize("kind", ["route-failing", "route-port-closed", "site-maintenance"])
 @virtually
 async def test_an_outage_or_maintenance_neither_starts_nor_ends_a_slowdown(monkeypatch, kind):
     async with serving_site(monkeypatch) as site:

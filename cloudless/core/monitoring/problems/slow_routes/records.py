@@ -16,6 +16,8 @@ from cloudless.core.state.cluster_view import View, find_record, list_records, r
 
 NOTIFICATION_MARGIN_MS = 600_000
 """The record outlasts a day from its notification, by which the notifier recognizes that nothing has recovered."""
+RELAPSE_MS = 3_600_000
+"""An ended slowdown supplies the usual times for this long. A night must reset them, or they would never adapt."""
 
 
 def list_running_sites(view: View) -> list[WorkloadRecord]:
@@ -61,5 +63,6 @@ def plan_slowdown_records(
 
 def _has_expired(slowdown: Slowdown, now_ms: int) -> bool:
     """The absolute value prevents a timestamp from a wrong clock from keeping the record forever."""
-    age_ms = abs(now_ms - (slowdown.ended_at_ms or slowdown.reported_at_ms))
-    return age_ms >= SLOWDOWN_MEMORY_MS + NOTIFICATION_MARGIN_MS
+    if slowdown.ended_at_ms:
+        return abs(now_ms - slowdown.ended_at_ms) >= RELAPSE_MS
+    return abs(now_ms - slowdown.reported_at_ms) >= SLOWDOWN_MEMORY_MS + NOTIFICATION_MARGIN_MS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from cloudless.core.monitoring.cluster_problem import ClusterProblem
+from cloudless.core.monitoring.cluster_problem import CRITICAL, ClusterProblem
 from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.monitoring.problems.routes.route_facts import RouteFacts, join_urls, name_of
 from cloudless.core.monitoring.problems.slow_routes.description import BottleneckDescription, describe_slowness
@@ -13,8 +13,16 @@ from cloudless.core.network.external_access.routes import routes_of
 from cloudless.core.state.cluster_view import View
 
 ROUTE_SLOW = "route-slow"
-INTERRUPTION_KINDS = ("route-failing", "site-maintenance")
-"""While a workload has one of these problems, its response times neither start nor end a slowdown."""
+
+
+def is_interruption(problem: ClusterProblem) -> bool:
+    """While a workload has such a problem, its response times neither start nor end a slowdown."""
+    return _is_outage(problem) or problem.kind == "site-maintenance"
+
+
+def _is_outage(problem: ClusterProblem) -> bool:
+    is_port_down = problem.kind == "route-port-closed" and problem.severity == CRITICAL
+    return is_port_down or problem.kind == "route-failing"
 
 
 def find_slow_route_problems(
@@ -37,7 +45,7 @@ def find_slow_route_problems(
             f"{slowness}: {description.message}",
             description.fix,
             since_ms=first.since_ms,
-            causes=[other.id for other in others if other.kind == "route-failing" and other.subject == name],
+            causes=[other.id for other in others if _is_outage(other) and other.subject == name],
             reason=first.bottleneck.verdict,
             actions=description.actions,
             workloads=[name],
