@@ -17,7 +17,7 @@ export function requestsHref(namespace, filters) {
 }
 
 /**
- * Return the address of the output around a request: its task's, or its service's if it reached no task.
+ * Return the address of the output around a request: its task's, or its service's if the log names no task.
  * @param {import("./feed.js").RequestLine} request
  */
 export function outputHref({ namespace, workload, taskId, timeMs, durationMs, cause }) {

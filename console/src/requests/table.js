@@ -48,7 +48,7 @@ function renderStatus({ status, cause }) {
 function renderTask(request) {
   const { taskId, workload } = request;
   const title = `Show the output of this ${taskId ? "task" : "service"} around the request`;
-  return workload && h("a", { href: outputHref(request), title }, taskId || `${workload} (no task)`);
+  return workload && h("a", { href: outputHref(request), title }, taskId || workload);
 }
 
 export class RequestTable {

@@ -20,6 +20,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         time.sleep(1.2 if self.path.startswith("/report") else 0)
         self.send_response(500 if self.path == "/checkout" else 200)
         self.send_header("Content-Type", "text/html")
+        self.send_header("Content-Length", "0")
         self.end_headers()
 
 http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["CLOUDLESS_PORT_HTTP"])), Handler).serve_forever()
@@ -44,6 +45,7 @@ def visit(cluster, host, path):
         try:
             connection.request("GET", path, headers={"Host": host})
             response = connection.getresponse()
+            response.read()
             return response.status, response.headers["X-Request-Id"]
         except OSError:
             return 0, ""

@@ -40,7 +40,7 @@ def test_a_viewer_finds_a_request_and_the_output_around_it(team, tmp_path):
     visit(cluster, "shop.test", quote(f"/{MARKUP}\u202e\x1b"))
     _, failed_id = visit(cluster, "shop.test", "/checkout")
     visit(cluster, "admin.test", "/users")
-    see(table.locator("tbody tr").first, re.compile(r"GET/users503 no-task.*admin \(no task\)"))
+    see(table.get_by_role("row", name="/users"), re.compile("GET/users503 no-task.*admin"))
     see(table, f"/{MARKUP}\\u{{202e}}\\u{{1b}}")
     see(main.locator(".notice"), "vault.test")
     assert audit(page, "requests") == []
