@@ -9,6 +9,7 @@ from cloudless.client.progress import report, warn
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.rpc_catalog import LIST_REQUESTS
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.network.requests.omissions import UNREACHABLE
 from cloudless.core.network.requests.request_filter import PAGE_SIZE_MAX
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import AgentUnreachable, CloudlessError, MethodNotAllowed
@@ -18,6 +19,8 @@ POLL_INTERVAL_S = 1.0
 DELIVERY_S = 10.0
 """How long following continues after the end of the range, because agents read their proxy's log periodically."""
 FAILING_S_MAX = 60.0
+_GAP_PERIOD_MS = 3_600_000
+"""Gaps that start in the same period are reported once, because a lasting gap has a new start after each write."""
 
 
 def build_query(
@@ -48,7 +51,7 @@ class RequestFeed:
     def __init__(self, client: Client, query: ListRequestsRequest) -> None:
         self._client = client
         self._query = query
-        self._reported: set[tuple[str, ...]] = set()
+        self._reported: set[tuple[str | int, ...]] = set()
         self._unreachable: set[str] = set()
         self.count = 0
         self.is_cut = False
@@ -115,9 +118,10 @@ class RequestFeed:
 
     def _report_omissions(self, page: ListRequestsResponse) -> None:
         for omission in page.omissions:
-            if omission.kind == "unreachable":
+            if omission.kind == UNREACHABLE:
                 self._unreachable.add(omission.node_id)
-            key = omission.kind, omission.node_id, omission.namespace, omission.route, omission.reason
+            period = omission.first_ms // _GAP_PERIOD_MS
+            key = omission.kind, omission.node_id, omission.namespace, omission.route, omission.reason, period
             if key not in self._reported:
                 self._reported.add(key)
                 warn(escape_controls(omission.message))

@@ -146,3 +146,10 @@ def test_an_older_coordinator_is_named(coordinator):
 def test_meaningless_options_are_rejected(coordinator, words, problem):
     result = run(coordinator, "logs", *words)
     assert (result.exit_code, problem in result.stderr) == (2, True)
+
+
+def test_separate_gaps_with_the_same_reason_are_each_reported_once(coordinator):
+    starts_ms = {"morning": 36_000_000, "morning, continued": 36_010_000, "afternoon": 50_700_000}
+    gaps = [{"kind": "gap", "reason": "rate", "first_ms": ms, "message": name} for name, ms in starts_ms.items()]
+    serve(coordinator, [build_line()], gaps)
+    assert read(coordinator).stderr == "warning: morning\nwarning: afternoon\n"
