@@ -92,7 +92,7 @@ class AgentRequestLog:
             AGE_LIMIT: f"the node keeps requests for {files.age_max_s / 86_400:g} days",
             LOW_DISK: "the node was low on disk space",
             ROTATED: "the agent could not read them from the proxy's log in time",
-            RATE_LIMIT: "a workload received more requests per second than the node stores",
+            RATE_LIMIT: "they arrived faster than the node stores them",
             DAMAGED: f"a file in {files.directory} is damaged",
         }.get(gap.reason, "the agent could not write them to its disk")
         first, last = _format_time(gap.first_ms), _format_time(gap.last_ms)

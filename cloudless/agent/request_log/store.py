@@ -27,8 +27,8 @@ from cloudless.ports import Clock
 
 T = TypeVar("T")
 FLUSH_BYTES = 2 << 20
-FLUSH_LINES = 40_000
-"""Caddy's files hold more lines than this, so a crash loses none. Dropped lines count too."""
+FLUSH_LOG_BYTES = 7 << 20
+"""Caddy's rotated file is larger, even in a process that release 0.13 has started, so a crash loses no lines."""
 FLUSH_PERIOD_S = 3600.0
 PRUNE_PERIOD_S = 600.0
 CHECK_PERIOD_S = 5.0
@@ -60,7 +60,7 @@ class RequestStore:
         self._buffer = RequestBuffer()
         self._catalog = Catalog({}, {})
         self._position: LogPosition | None = None
-        self._unsaved_lines = 0
+        self._unsaved_log_bytes = 0
         self._removed_routes: set[tuple[str, str]] = set()
         self._flush_at_s = clock.monotonic_s() + FLUSH_PERIOD_S
         self._prune_at_s = 0.0
@@ -90,7 +90,9 @@ class RequestStore:
         self._add_gaps(batch)
         if batch.position.time_ms:
             self._position = batch.position
-        self._unsaved_lines += len(batch.requests) + batch.dropped.total()
+        self._unsaved_log_bytes += batch.log_bytes
+        if batch.should_save:
+            self._flush_at_s = 0.0
         if self._is_flush_due():
             await self._writer.flush()
 
@@ -100,7 +102,8 @@ class RequestStore:
             first_ms = min(times_ms, default=(self._position or batch.position).time_ms)
             self._buffer.add_gap(get_namespace(owner), first_ms, batch.position.time_ms, RATE_LIMIT)
         for lost in batch.lost:
-            for namespace in {get_namespace(served.owner) for served in self._list_routes()}:
+            routed = {get_namespace(served.owner) for served in self._list_routes()}
+            for namespace in routed | self._catalog.segments.keys():
                 self._buffer.add_gap(namespace, lost.since_ms, lost.until_ms, ROTATED)
 
     def take_snapshot(self) -> Snapshot:
@@ -127,9 +130,9 @@ class RequestStore:
         await self.update()
 
     def _is_flush_due(self) -> bool:
-        is_large = self._buffer.size >= FLUSH_BYTES or self._unsaved_lines >= FLUSH_LINES
+        is_large = self._buffer.size >= FLUSH_BYTES or self._unsaved_log_bytes >= FLUSH_LOG_BYTES
         is_old = self._clock.monotonic_s() >= self._flush_at_s
-        return is_large or (is_old and bool(self._unsaved_lines or self._buffer.gaps))
+        return is_large or (is_old and bool(self._unsaved_log_bytes or self._buffer.blocks or self._buffer.gaps))
 
     async def _update_archive(self) -> None:
         routes = (served for served in self._list_routes() if served.route.request_log is RequestLogMode.OFF)
@@ -161,7 +164,7 @@ class RequestStore:
 
     async def _flush(self) -> None:
         self._flush_at_s = self._clock.monotonic_s() + FLUSH_PERIOD_S
-        self._unsaved_lines = 0
+        self._unsaved_log_bytes = 0
         checkpoint = Checkpoint(self._position, self._buffer.sequence)
         written = {namespace: list(blocks) for namespace, blocks in self._buffer.blocks.items()}
         try:

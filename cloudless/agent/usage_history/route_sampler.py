@@ -62,6 +62,7 @@ class RouteSampler:
         self._counts: defaultdict[str, RouteCounts] = defaultdict(RouteCounts)
         self._limiter = LineLimiter()
         self._position: LogPosition | None = None
+        self._saved_context: object = None
         self._has_resumed = False
         self._has_gap = False
         self._lacks_times = False
@@ -105,9 +106,11 @@ class RouteSampler:
             await asyncio.to_thread(self._log.resume, self._position)
             self._has_resumed = True
         for _ in range(BATCHES_PER_POLL_MAX):
-            digest = LogDigest(self._routes, self._get_addresses(), self._limiter)
+            addresses = self._get_addresses()
+            digest = LogDigest(self._routes, addresses, self._limiter)
             has_more = await asyncio.to_thread(self._read_batch, digest)
             self._count(digest)
+            digest.batch.should_save = not has_more and self._has_context_changed(addresses)
             await self._deliver(digest.batch)
             if not has_more:
                 return
@@ -119,6 +122,11 @@ class RouteSampler:
         self._routes = dict(former[-FORMER_ROUTES_MAX:]) | current
         keys = [(served.owner, get_route_name(served)) for served in current.values()]
         self.totals = {key: self.totals.get(key) or RouteCounts() for key in keys}
+
+    def _has_context_changed(self, addresses: TaskAddresses) -> bool:
+        """Return whether the routes or their tasks have changed since the previous call."""
+        previous, self._saved_context = self._saved_context, (set(self.totals), addresses)
+        return previous not in (None, self._saved_context)
 
     def _read_batch(self, digest: LogDigest) -> bool:
         """Return whether more lines may follow. This call blocks."""
@@ -141,7 +149,7 @@ class RouteSampler:
 
     async def _deliver(self, batch: RequestBatch) -> None:
         lost = self._log.take_lost()
-        batch.lost = lost if self._has_details() or self._position is not None else []
+        batch.lost += lost if self._has_details() or self._position is not None else []
         if not batch.position.time_ms and self._position is not None:
             batch.position = self._position
         elif batch.position.time_ms:

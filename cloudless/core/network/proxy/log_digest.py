@@ -1,7 +1,7 @@
 """Turn the lines of Caddy's access log into counts, samples for outage detection and a batch for the archive.
 
-Every line is counted. Only a limited number per workload and second become a `LoggedRequest`, which costs more, so one
-workload's flood neither keeps the agent busy nor displaces the requests of others.
+Every line is counted. Only a limited number per second become a `LoggedRequest`, which costs more, so one
+project's flood neither keeps the agent busy nor displaces the requests of others.
 """
 
 from __future__ import annotations
@@ -24,13 +24,16 @@ from cloudless.core.network.proxy.request_log import get_route_name
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.network.proxy.task_addresses import TaskAddresses, Tenure, find_task_id
 from cloudless.core.network.requests.logged_request import Cause, LoggedRequest
-from cloudless.core.network.requests.request_batch import LogPosition, RequestBatch
+from cloudless.core.network.requests.request_batch import LogPosition, LostLines, RequestBatch
+from cloudless.core.network.requests.request_filter import get_namespace
 from cloudless.core.network.requests.route_counts import RouteCounts
 
 PAGES_MAX = 2000
 """The number of distinct pages and statuses that are kept for a route. The first ones serve as a sample."""
 LINES_PER_S_MAX = 500
 """The limit for a workload's ordinary requests. Its failed and slow requests have a separate limit of the same size."""
+NAMESPACE_LINES_PER_S_MAX = 2 * LINES_PER_S_MAX
+"""The same limit for all workloads of a namespace. One workload cannot exhaust it."""
 SLOW_MS = 1000
 
 _CLIENT_ERROR, _SERVER_ERROR = 400, 500
@@ -49,8 +52,12 @@ class LineLimiter:
         if not self._second - 1 <= time_ms // 1000 <= self._second:
             self._second = time_ms // 1000
             self._counts.clear()
+        if self._counts[owner, is_notable] >= LINES_PER_S_MAX:
+            return False
+        namespace = get_namespace(owner)
         self._counts[owner, is_notable] += 1
-        return self._counts[owner, is_notable] <= LINES_PER_S_MAX
+        self._counts[namespace, is_notable] += 1
+        return self._counts[namespace, is_notable] <= NAMESPACE_LINES_PER_S_MAX
 
 
 class LogDigest:
@@ -73,17 +80,25 @@ class LogDigest:
                 self._add_line(line, is_fresh=is_fresh)
             except _DAMAGE:
                 self.is_damaged |= is_fresh
-        self.batch.position = next(filter(None, map(read_position, reversed(lines))), self.batch.position)
+        if position := next(filter(None, map(read_position, reversed(lines))), None):
+            self.batch.position = position
+            self.batch.log_bytes += sum(map(len, lines))
 
     def _add_line(self, line: bytes, *, is_fresh: bool) -> None:
         entry = json.loads(line.decode())
         if (served := self._routes.get(route_id := entry.get("route"))) is None:
+            if "path" in entry:  # the route was removed before the agent started
+                self._add_loss(int(entry["ts"]) // NS_PER_MS)
             return
         outcome = read_outcome(entry, line)
         if is_fresh and outcome.cause is not Cause.MAINTENANCE:
             self._count(route_id, entry, outcome)
         if "path" in entry and served.route.request_log is not RequestLogMode.OFF:
             self._keep(served, entry, outcome)
+
+    def _add_loss(self, time_ms: int) -> None:
+        since_ms, until_ms = self.batch.lost[0] if self.batch.lost else (time_ms, time_ms)
+        self.batch.lost = [LostLines(min(since_ms, time_ms), max(until_ms, time_ms))]
 
     def _count(self, route_id: str, entry: Json, outcome: Outcome) -> None:
         self.counts[route_id].record(outcome.status, outcome.response_ms)

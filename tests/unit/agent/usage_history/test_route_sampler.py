@@ -184,3 +184,20 @@ async def test_a_reused_address_belongs_to_the_task_that_had_it_when_the_request
     host.write(500, 2010, format_line(2011, held_from=0, held_until=25 * MS), 3000, format_line(3001, BLOG))
     await host.start_agent()
     assert [request.task_id for request in host.list_requests()] == ["old", "old", "new", "new", ""]
+
+
+async def test_the_workloads_of_a_project_share_a_limit(host):
+    flooded = [ServedRoute(owner=f"shop/{n}", route=Route(hosts=(f"{n}.test",)), upstream=n) for n in "abcd"]
+    host.routes = [*flooded, BLOG]
+    await host.start_agent()
+    host.write(*(format_line(1000, served) * LINES_PER_S_MAX for served in flooded), format_line(1001, BLOG))
+    await host.sampler.poll()
+    assert host.list_times() == [1000] * 2 * LINES_PER_S_MAX + [1001]
+    assert sum(batch.dropped.total() for batch in host.batches) == 2 * LINES_PER_S_MAX
+
+
+async def test_the_lines_of_a_route_that_was_removed_while_the_agent_was_down_are_reported_as_lost(host):
+    host.write(100, format_line(200, BLOG), 300, format_line(400, BLOG))
+    host.routes = [SHOP]
+    await host.start_agent()
+    assert (host.list_times(), host.list_losses()) == ([100, 300], [LostLines(200, 400)])
