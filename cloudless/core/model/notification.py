@@ -34,6 +34,7 @@ class NotifiedProblem(Evolving):
     attempt that was only listed in the all-clear of an outage, and therefore gets no all-clear of its own.
     `sites` lists the sites that were reported as down. `down_ms` is the duration of the outages that have ended, and
     `down_since_ms` is the start of the current one. `failed_over` means that a failover has discarded writes.
+    `slow_since_ms` is the start of the slowdown, for a `route-slow` problem.
     """
 
     key: str
@@ -47,6 +48,7 @@ class NotifiedProblem(Evolving):
     down_ms: int = 0
     down_since_ms: int = 0
     failed_over: bool = False
+    slow_since_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

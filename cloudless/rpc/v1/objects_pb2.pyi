@@ -8345,6 +8345,7 @@ class NotifiedProblem(_message.Message):
     DOWN_MS_FIELD_NUMBER: _builtins.int
     DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
     FAILED_OVER_FIELD_NUMBER: _builtins.int
+    SLOW_SINCE_MS_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     summary: _builtins.str
     severity: _builtins.str
@@ -8356,6 +8357,8 @@ class NotifiedProblem(_message.Message):
     """The start of the current outage."""
     failed_over: _builtins.bool
     """Whether a failover has discarded writes."""
+    slow_since_ms: _builtins.int
+    """The start of the slowdown, for a `route-slow` problem. Since 0.14."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -8378,10 +8381,11 @@ class NotifiedProblem(_message.Message):
         down_ms: _builtins.int = ...,
         down_since_ms: _builtins.int = ...,
         failed_over: _builtins.bool = ...,
+        slow_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["down_ms", b"down_ms", "down_since_ms", b"down_since_ms", "failed_over", b"failed_over", "included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "sites", b"sites", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["down_ms", b"down_ms", "down_since_ms", b"down_since_ms", "failed_over", b"failed_over", "included", b"included", "key", b"key", "namespaces", b"namespaces", "notified_at_ms", b"notified_at_ms", "residual", b"residual", "severity", b"severity", "sites", b"sites", "slow_since_ms", b"slow_since_ms", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

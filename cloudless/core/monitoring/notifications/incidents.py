@@ -82,7 +82,8 @@ def list_down_keys(group: ProblemGroup) -> list[str]:
 def build_incident(group: ProblemGroup, now_ms: int, existing: NotifiedProblem | None = None) -> NotifiedProblem:
     """Return the incident after a message about the group has been sent."""
     key = key_of(group.root)
-    incident = existing or NotifiedProblem(key=key, severity=group.severity)
+    slow_since_ms = group.root.since_ms if group.root.kind == ROUTE_SLOW else 0
+    incident = existing or NotifiedProblem(key=key, severity=group.severity, slow_since_ms=slow_since_ms)
     if key == incident.key:
         incident = replace(incident, summary=shorten(group.root.message))
     if is_node_outage(key):
@@ -111,7 +112,7 @@ def needs_all_clear(incident: NotifiedProblem, others: Iterable[NotifiedProblem]
     """A rollback is never announced as resolved, and its message is the all-clear of the workloads that it restores."""
     if incident.residual or is_rollback_incident(incident):
         return False
-    if incident.key.startswith(f"{ROUTE_SLOW}/") and now_ms - incident.notified_at_ms >= SLOWDOWN_MEMORY_MS:
+    if incident.slow_since_ms and abs(now_ms - incident.slow_since_ms) >= SLOWDOWN_MEMORY_MS:
         return False  # The slowdown has become usual, but has not ended.
     rolled_back_at_ms = find_rollback_time_ms(incident, others)
     return rolled_back_at_ms is None or now_ms - rolled_back_at_ms > ROLLBACK_SETTLE_MS

@@ -77,6 +77,7 @@ class Site:
         titles = []
         for _ in range(minutes):
             for _ in range(3):
+                self.destination.now_s = CLOCK.wall_ms() // 1000
                 await CLOCK.sleep(20)
                 titles += self.destination.run(20, *self.list_problems(), step_s=20)
             self._record(traffic, readings or {})
@@ -160,7 +161,6 @@ async def test_a_route_that_stays_slow_is_not_reported_again_after_every_quiet_n
         await site.run(10, FAST)
         assert len(await site.run(45, SLOW) + await site.run(35, IDLE)) == 2
         asyncio.get_running_loop().freeze(6 * 3600)
-        site.destination.now_s += 6 * 3600
         assert await site.run(10, SLOW) == []
 
 
@@ -267,11 +267,21 @@ async def test_a_slowdown_becomes_usual_after_a_day_without_a_false_all_clear(mo
     async with serving_site(monkeypatch) as site:
         await site.run(10, FAST)
         assert len(await site.run(10, SLOW)) == 1
-        skipped_s = 23 * 3600 + 40 * 60
-        asyncio.get_running_loop().freeze(skipped_s)
-        site.destination.now_s += skipped_s
+        asyncio.get_running_loop().freeze(23 * 3600 + 35 * 60)
         assert await site.run(15, SLOW) == []
         assert site.list_problems()
         assert await site.run(25, SLOW) == []
         assert list_records(site.view, SlowdownRecord) == []
         assert len((await site.diagnose()).routes) == 1
+
+
+@virtually
+async def test_a_warning_that_was_sent_late_has_no_false_all_clear_either(monkeypatch):
+    async with serving_site(monkeypatch) as site:
+        await site.run(10, FAST)
+        await site.run(30, SLOW)
+        site.destination = Destination()
+        assert len(await site.run(2, SLOW)) == 1
+        asyncio.get_running_loop().freeze(23 * 3600 + 30 * 60)
+        assert await site.run(25, SLOW) == []
+        assert not site.list_problems()

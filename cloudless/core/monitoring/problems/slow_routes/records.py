@@ -14,8 +14,6 @@ from cloudless.core.network.maintenance.lookup import has_site
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 
-NOTIFICATION_MARGIN_MS = 600_000
-"""The record outlasts a day from its notification, by which the notifier recognizes that nothing has recovered."""
 RELAPSE_MS = 3_600_000
 """An ended slowdown supplies the usual times for this long. A night must reset them, or they would never adapt."""
 
@@ -65,4 +63,4 @@ def _has_expired(slowdown: Slowdown, now_ms: int) -> bool:
     """The absolute value prevents a timestamp from a wrong clock from keeping the record forever."""
     if slowdown.ended_at_ms:
         return abs(now_ms - slowdown.ended_at_ms) >= RELAPSE_MS
-    return abs(now_ms - slowdown.reported_at_ms) >= SLOWDOWN_MEMORY_MS + NOTIFICATION_MARGIN_MS
+    return abs(now_ms - slowdown.reported_at_ms) >= SLOWDOWN_MEMORY_MS
