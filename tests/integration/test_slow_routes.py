@@ -51,7 +51,7 @@ def test_the_doctor_reports_a_route_that_is_always_slow(cluster):
     def find_slow_route():
         visit(cluster, "/orders/17")
         findings = diagnose(collect_facts(addresses, 30, os.environ).facts)
-        return next((finding for finding in findings if finding.code == "responses-very-slow"), None)
+        return next((finding for finding in findings if finding.code == "responses-slow"), None)
 
     finding = cluster.until(find_slow_route, "the doctor reports the route", timeout_s=SAMPLE_TIMEOUT_S)
     assert finding.says.startswith("shop.test is slow (95th percentile: ")

@@ -39,8 +39,6 @@ def _to_facts(route: RouteDiagnosis) -> SlowRouteFacts:
     return SlowRouteFacts(
         route=route.route,
         problem_id=route.problem_id,
-        p50_ms=route.p50_ms,
-        responses=route.responses,
         message=route.message,
         fix=route.fix,
         paths=tuple(PathTime(path.path, path.requests, path.total_ms) for path in route.paths),

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/rpc/v1/slow_route.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"m\n\x19\x44iagnoseSlowRoutesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\"\xaa\x01\n\x1a\x44iagnoseSlowRoutesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x30\n\x06routes\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.RouteDiagnosis\x12\x16\n\x0eroutes_omitted\x18\x03 \x01(\x05\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\xe3\x03\n\x0eRouteDiagnosis\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\r\n\x05route\x18\x03 \x01(\t\x12\x12\n\nproblem_id\x18\x04 \x01(\t\x12\x10\n\x08since_ms\x18\x05 \x01(\x03\x12\x0e\n\x06p95_ms\x18\x06 \x01(\x01\x12\x14\n\x0cusual_p95_ms\x18\x07 \x01(\x01\x12\x0f\n\x07verdict\x18\x08 \x01(\t\x12\x0f\n\x07service\x18\t \x01(\t\x12\x0f\n\x07node_id\x18\n \x01(\t\x12\x42\n\x0c\x63oincidences\x18\x0b \x03(\x0b\x32,.cloudless.rpc.v1.RouteDiagnosis.Coincidence\x12\x0f\n\x07message\x18\x0c \x01(\t\x12\x0b\n\x03\x66ix\x18\r \x01(\t\x12\x34\n\x05paths\x18\x0e \x03(\x0b\x32%.cloudless.rpc.v1.RouteDiagnosis.Path\x12\x0e\n\x06p50_ms\x18\x0f \x01(\x01\x12\x11\n\tresponses\x18\x10 \x01(\x03\x1a)\n\x0b\x43oincidence\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x1a\x38\n\x04Path\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x10\n\x08total_ms\x18\x03 \x01(\x01\x32\x83\x01\n\x10SlowRouteService\x12o\n\x12\x44iagnoseSlowRoutes\x12+.cloudless.rpc.v1.DiagnoseSlowRoutesRequest\x1a,.cloudless.rpc.v1.DiagnoseSlowRoutesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/rpc/v1/slow_route.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\"m\n\x19\x44iagnoseSlowRoutesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\"\xaa\x01\n\x1a\x44iagnoseSlowRoutesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x30\n\x06routes\x18\x02 \x03(\x0b\x32 .cloudless.rpc.v1.RouteDiagnosis\x12\x16\n\x0eroutes_omitted\x18\x03 \x01(\x05\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\xc0\x03\n\x0eRouteDiagnosis\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\r\n\x05route\x18\x03 \x01(\t\x12\x12\n\nproblem_id\x18\x04 \x01(\t\x12\x10\n\x08since_ms\x18\x05 \x01(\x03\x12\x0e\n\x06p95_ms\x18\x06 \x01(\x01\x12\x14\n\x0cusual_p95_ms\x18\x07 \x01(\x01\x12\x0f\n\x07verdict\x18\x08 \x01(\t\x12\x0f\n\x07service\x18\t \x01(\t\x12\x0f\n\x07node_id\x18\n \x01(\t\x12\x42\n\x0c\x63oincidences\x18\x0b \x03(\x0b\x32,.cloudless.rpc.v1.RouteDiagnosis.Coincidence\x12\x0f\n\x07message\x18\x0c \x01(\t\x12\x0b\n\x03\x66ix\x18\r \x01(\t\x12\x34\n\x05paths\x18\x0e \x03(\x0b\x32%.cloudless.rpc.v1.RouteDiagnosis.Path\x1a)\n\x0b\x43oincidence\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x1a\x38\n\x04Path\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x10\n\x08total_ms\x18\x03 \x01(\x01\x32\x83\x01\n\x10SlowRouteService\x12o\n\x12\x44iagnoseSlowRoutes\x12+.cloudless.rpc.v1.DiagnoseSlowRoutesRequest\x1a,.cloudless.rpc.v1.DiagnoseSlowRoutesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,11 +37,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DIAGNOSESLOWROUTESRESPONSE']._serialized_start=198
   _globals['_DIAGNOSESLOWROUTESRESPONSE']._serialized_end=368
   _globals['_ROUTEDIAGNOSIS']._serialized_start=371
-  _globals['_ROUTEDIAGNOSIS']._serialized_end=854
-  _globals['_ROUTEDIAGNOSIS_COINCIDENCE']._serialized_start=755
-  _globals['_ROUTEDIAGNOSIS_COINCIDENCE']._serialized_end=796
-  _globals['_ROUTEDIAGNOSIS_PATH']._serialized_start=798
-  _globals['_ROUTEDIAGNOSIS_PATH']._serialized_end=854
-  _globals['_SLOWROUTESERVICE']._serialized_start=857
-  _globals['_SLOWROUTESERVICE']._serialized_end=988
+  _globals['_ROUTEDIAGNOSIS']._serialized_end=819
+  _globals['_ROUTEDIAGNOSIS_COINCIDENCE']._serialized_start=720
+  _globals['_ROUTEDIAGNOSIS_COINCIDENCE']._serialized_end=761
+  _globals['_ROUTEDIAGNOSIS_PATH']._serialized_start=763
+  _globals['_ROUTEDIAGNOSIS_PATH']._serialized_end=819
+  _globals['_SLOWROUTESERVICE']._serialized_start=822
+  _globals['_SLOWROUTESERVICE']._serialized_end=953
 # @@protoc_insertion_point(module_scope)

@@ -147,8 +147,6 @@ class RouteDiagnosis(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     FIX_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
-    P50_MS_FIELD_NUMBER: _builtins.int
-    RESPONSES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     workload: _builtins.str
     route: _builtins.str
@@ -173,10 +171,6 @@ class RouteDiagnosis(_message.Message):
     """The slowdown, the verdict and the coincidences for people. It contains no path."""
     fix: _builtins.str
     """The steps that solve the problem. Commands and Compose keys are enclosed in backticks."""
-    p50_ms: _builtins.float
-    """The median of the recent response times."""
-    responses: _builtins.int
-    """The number of recent responses. It is 0 for a route with a warning that is recovering or has no traffic."""
     @_builtins.property
     def coincidences(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteDiagnosis.Coincidence]: ...
     @_builtins.property
@@ -200,12 +194,10 @@ class RouteDiagnosis(_message.Message):
         message: _builtins.str = ...,
         fix: _builtins.str = ...,
         paths: _abc.Iterable[Global___RouteDiagnosis.Path] | None = ...,
-        p50_ms: _builtins.float = ...,
-        responses: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coincidences", b"coincidences", "fix", b"fix", "message", b"message", "namespace", b"namespace", "node_id", b"node_id", "p50_ms", b"p50_ms", "p95_ms", b"p95_ms", "paths", b"paths", "problem_id", b"problem_id", "responses", b"responses", "route", b"route", "service", b"service", "since_ms", b"since_ms", "usual_p95_ms", b"usual_p95_ms", "verdict", b"verdict", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coincidences", b"coincidences", "fix", b"fix", "message", b"message", "namespace", b"namespace", "node_id", b"node_id", "p95_ms", b"p95_ms", "paths", b"paths", "problem_id", b"problem_id", "route", b"route", "service", b"service", "since_ms", b"since_ms", "usual_p95_ms", b"usual_p95_ms", "verdict", b"verdict", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

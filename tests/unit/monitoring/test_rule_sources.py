@@ -41,7 +41,7 @@ ADVICE = {
         ports-published""",
     "causes workload-unplaced once a workload is affected": "no-ready-node nodes-unlimited no-docker",
     "describes the doctor's own run": "what-if-failed problems-omitted responses-not-checked",
-    "becomes route-slow if it is a lasting change": "responses-slow responses-very-slow",
+    "becomes route-slow if it is a lasting change": "responses-slow",
 }
 ALERTS_WITHOUT_COORDINATOR = {
     "NoLeader": "no-leader no-quorum",

@@ -223,8 +223,6 @@ class SlowRouteFacts:
 
     route: str
     problem_id: str = ""
-    p50_ms: float = 0.0
-    responses: int = 0
     message: str = ""
     fix: str = ""
     paths: tuple[PathTime, ...] = ()

@@ -203,13 +203,10 @@ _STATE = (
     FindingTemplate("route-slow", _W, "a route of workload {subject} is much slower than usual",
         "follow the fix, which depends on the bottleneck",
         "This is the `route-slow` problem. If no resource is short, the doctor adds the slowest paths."),
-    FindingTemplate("responses-very-slow", _W, "most responses of {subject} take several seconds",
-        "follow the fix, which depends on the bottleneck",
-        "The median of at least five recent responses is above 2.5 seconds. The route has no `route-slow` problem, "
-        "because it is always slow, has few visitors or has only just slowed down."),
     FindingTemplate("responses-slow", _N, "some responses of {subject} take more than a second",
         "follow the fix, which depends on the bottleneck",
-        "The 95th percentile of the recent responses is above one second."),
+        "The 95th percentile of the recent responses is above one second. The route has no `route-slow` problem, "
+        "because it is always slow, has few visitors or has only just slowed down."),
     FindingTemplate("responses-not-checked", _N, "the doctor may have missed slow routes",
         "fix the reported cause, and run the doctor again"),
     FindingTemplate("route-address-not-checked", _N, "these host names may depend on one node: {names}",

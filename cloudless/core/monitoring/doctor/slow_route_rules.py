@@ -11,16 +11,11 @@ from cloudless.core.monitoring.doctor.finding_catalog import create_finding
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.durations import format_duration
 
-VERY_SLOW_MS = 2500
-VERY_SLOW_RESPONSES_MIN = 5
-"""Only a warning fails `--strict`, which a few slow pages or a single report must not."""
-
 
 def check_slow_routes(cluster: ClusterFacts) -> Iterator[Finding]:
     problem_ids = {problem.id for problem in cluster.problems}
     for route in (route for route in cluster.slow_routes if route.problem_id not in problem_ids):
-        is_very_slow = route.p50_ms > VERY_SLOW_MS and route.responses >= VERY_SLOW_RESPONSES_MIN
-        finding = create_finding("responses-very-slow" if is_very_slow else "responses-slow", route.route)
+        finding = create_finding("responses-slow", route.route)
         yield replace(finding, says=route.message, evidence=tuple(_describe_paths(route)), cure=route.fix)
     if cluster.slow_route_gaps:
         yield create_finding("responses-not-checked", "", *map(escape_controls, cluster.slow_route_gaps))

@@ -30,14 +30,11 @@ class Responses(NamedTuple):
 
     @property
     def p95_ms(self) -> float:
-        return self.estimate_percentile_ms(1 - SLOW_SHARE)
+        return estimate_percentile_ms(self.buckets, 1 - SLOW_SHARE) or 0.0
 
     @property
     def is_slow(self) -> bool:
         return self.estimate_share_above(SLOW_MS) > SLOW_SHARE
-
-    def estimate_percentile_ms(self, share: float) -> float:
-        return estimate_percentile_ms(self.buckets, share) or 0.0
 
     def count_above(self, time_ms: float) -> float:
         """Interpolate within a bucket. The last bucket has no upper bound, so it counts only below its lower bound."""

@@ -26,12 +26,9 @@ class SlowRoute(NamedTuple):
     slowdown: Slowdown | None = None
 
     @property
-    def responses(self) -> Responses:
-        return add_responses(self.period.minutes if self.period else ())
-
-    @property
     def p95_ms(self) -> float:
-        return self.responses.p95_ms or (self.slowdown.p95_ms if self.slowdown else 0.0)
+        recent = add_responses(self.period.minutes if self.period else ())
+        return recent.p95_ms or (self.slowdown.p95_ms if self.slowdown else 0.0)
 
     @property
     def since_ms(self) -> int:

@@ -134,8 +134,8 @@ def reported(kind: str, severity: str = "error", nodes: tuple[str, ...] = ("n1",
     return Facts(cluster=replace(_whole(), problems=(problem,)))
 
 
-def with_slow_route(**fields: Any) -> Facts:
-    route = SlowRouteFacts(route="a.test", message="a.test is slow", fix="Fix.", **fields)
+def with_slow_route() -> Facts:
+    route = SlowRouteFacts(route="a.test", message="a.test is slow", fix="Fix.")
     return Facts(cluster=replace(_whole(), slow_routes=(route,)))
 
 
@@ -223,8 +223,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
         cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",), names=(UNCHECKED_NAME,)),))
     ),
     "route-slow": lambda: reported("route-slow", "warning"),
-    "responses-very-slow": lambda: with_slow_route(p50_ms=8000, responses=20),
-    "responses-slow": lambda: with_slow_route(p50_ms=100, responses=20),
+    "responses-slow": with_slow_route,
     "responses-not-checked": lambda: Facts(cluster=replace(_whole(), slow_route_gaps=("node n1: no connection",))),
     "what-if-failed": lambda: Facts(cluster=replace(_whole(), losses_error="the request timed out")),
     "backups-unwell": lambda: reported("backup-missing"),

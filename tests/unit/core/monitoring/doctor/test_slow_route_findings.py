@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from cloudless.core.monitoring.doctor import Severity, diagnose
 from cloudless.core.monitoring.doctor.facts import SlowRouteFacts
 from cloudless.core.monitoring.problems.catalog import build_problem
@@ -18,13 +16,9 @@ def diagnose_route(route, problems=()):
     return diagnose(replace(facts, cluster=replace(facts.cluster, slow_routes=(route,), problems=problems)))
 
 
-@pytest.mark.parametrize(
-    ("p50_ms", "responses", "severity"),
-    [(8000, 5, Severity.WARNING), (8000, 1, Severity.NOTE), (90, 500, Severity.NOTE)],
-)
-def test_only_a_route_that_is_slow_for_most_visitors_is_a_warning(p50_ms, responses, severity):
-    (finding,) = diagnose_route(replace(ROUTE, p50_ms=p50_ms, responses=responses))
-    assert (finding.severity, finding.says, finding.cure) == (severity, "slow", "Fix it.")
+def test_a_slow_route_without_a_problem_does_not_change_the_exit_code():
+    (finding,) = diagnose_route(ROUTE)
+    assert (finding.severity, finding.says, finding.cure) == (Severity.NOTE, "slow", "Fix it.")
 
 
 def test_the_paths_are_added_to_the_finding_of_the_problem():
