@@ -284,7 +284,9 @@ class Components:
     def _build_request_log(self, routes: RouteSampler) -> None:
         settings, network = self.settings, self.network
         archive = build_request_archive(settings)
-        self.requests = RequestStore(archive, network.list_routes, self.clock, is_enabled=settings.proxy_request_log)
+        self.requests = RequestStore(
+            archive, network.list_routes, network.get_unlogged_routes, self.clock, is_enabled=settings.proxy_request_log
+        )
         self.stack.push_async_callback(self.requests.flush)
         routes.on_requests = self.requests.add
         routes.find_position = self.requests.find_position

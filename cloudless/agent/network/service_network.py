@@ -138,6 +138,10 @@ class ServiceNetwork(TaskHooks):
         proxy = self._parts.proxy_control
         return proxy.get_task_addresses() if proxy is not None else TaskAddresses()
 
+    def get_unlogged_routes(self) -> frozenset[tuple[str, str]]:
+        proxy = self._parts.proxy_control
+        return proxy.get_unlogged_routes() if proxy is not None else frozenset()
+
     def is_logging_requests(self) -> bool:
         return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_requests()
 

@@ -18,8 +18,6 @@ from cloudless.agent.request_log.archive import Catalog, Checkpoint, RequestArch
 from cloudless.agent.request_log.blocks import RATE_LIMIT, SEQUENCES_PER_MS, Block
 from cloudless.agent.request_log.buffer import RequestBuffer
 from cloudless.agent.state.bounded_writes import CacheWriter
-from cloudless.core.model import RequestLogMode
-from cloudless.core.network.proxy.request_log import get_route_name
 from cloudless.core.network.proxy.served_routes import ServedRoute
 from cloudless.core.network.requests.request_batch import LogPosition, RequestBatch
 from cloudless.core.network.requests.request_filter import get_namespace
@@ -49,6 +47,7 @@ class RequestStore:
         self,
         archive: RequestArchive,
         list_routes: Callable[[], Sequence[ServedRoute]],
+        get_unlogged_routes: Callable[[], frozenset[tuple[str, str]]],
         clock: Clock,
         *,
         is_enabled: bool,
@@ -56,12 +55,13 @@ class RequestStore:
         self.archive = archive
         self.is_enabled = is_enabled
         self._list_routes = list_routes
+        self._get_unlogged_routes = get_unlogged_routes
         self._clock = clock
         self._buffer = RequestBuffer()
         self._catalog = Catalog({}, {})
         self._position: LogPosition | None = None
         self._unsaved_log_bytes = 0
-        self._removed_routes: set[tuple[str, str]] = set()
+        self._removed_routes: frozenset[tuple[str, str]] = frozenset()
         self._flush_at_s = clock.monotonic_s() + FLUSH_PERIOD_S
         self._prune_at_s = 0.0
         self._thread = ThreadPoolExecutor(1, "request-log")
@@ -135,8 +135,7 @@ class RequestStore:
         return is_large or (is_old and bool(self._unsaved_log_bytes or self._buffer.blocks or self._buffer.gaps))
 
     async def _update_archive(self) -> None:
-        routes = (served for served in self._list_routes() if served.route.request_log is RequestLogMode.OFF)
-        unlogged = {(served.owner, get_route_name(served)) for served in routes}
+        unlogged = self._get_unlogged_routes()
         newly_unlogged = unlogged - self._removed_routes
         try:
             if await self._is_prune_due():

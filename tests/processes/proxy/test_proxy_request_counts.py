@@ -11,6 +11,7 @@ import pytest
 from cloudless.adapters.caddy.admin_client import read_metadata
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.agent.usage_history.route_sampler import RouteSampler
+from cloudless.core.model import RequestLogMode
 from cloudless.core.monitoring.usage_history.series import ERRORS, REQUESTS
 from cloudless.core.network.proxy.request_log import REQUEST_LOG, REQUEST_LOG_MB
 from tests.processes.proxy.rig import route, service
@@ -105,3 +106,18 @@ async def test_the_files_of_a_proxy_without_an_agent_stay_bounded(node, monkeypa
     assert {(await node.send_raw("/", "app.test")).status for _ in range(100)} == {200}
     assert log.stat().st_size == (node.home.path / "output").stat().st_size == 2000
     await until(lambda: not previous.exists())
+
+
+async def test_a_former_proxy_deletes_its_log_when_a_route_turns_its_log_off(node):
+    await serve(node, "0.14")
+    log = node.home.path / REQUEST_LOG
+    await node.apply(*node.map.services, chosen=False)
+    await until(lambda: node.pid is None)
+    assert log.exists()
+    await node.apply(service("web", [], route("app.test", request_log=RequestLogMode.OFF)), chosen=False)
+    await until(lambda: not list(log.parent.glob("requests*")))
+    assert node.proxy.get_unlogged_routes() == {("shop/web", "app.test")}
+    await serve(node, "0.14")
+    await until(node.proxy.is_logging_details)
+    await node.send_raw("/again", "app.test")
+    assert "/again" in log.read_text()

@@ -45,6 +45,7 @@ from cloudless.core.network.proxy.plan_changes import (
     list_restricted_upstreams,
     map_renamed_upstreams,
 )
+from cloudless.core.network.proxy.request_log import find_unlogged_routes
 from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
@@ -89,6 +90,7 @@ class Proxy:
         self.requests = RequestTracker(self._supervisor.list_busy_addresses)
         self._holder = RequestHolder(self._home, self._update_holds)
         self._task_addresses = TaskAddresses()
+        self._unlogged_routes: frozenset[tuple[str, str]] = frozenset()
         self._gaps: dict[str, float] = {}
         self._open_upstreams: dict[str, list[MappedTask]] = {}
         self._upstreams_lock = asyncio.Lock()
@@ -170,6 +172,9 @@ class Proxy:
     def get_task_addresses(self) -> TaskAddresses:
         return self._task_addresses
 
+    def get_unlogged_routes(self) -> frozenset[tuple[str, str]]:
+        return self._unlogged_routes
+
     def is_logging_requests(self) -> bool:
         return self._supervisor.is_logging_requests
 
@@ -207,10 +212,10 @@ class Proxy:
             self._holder.reject(changed)
 
     async def _apply_plan(self, plan: tuple[Item, ...], services: ServiceMap, secrets: ProxySecrets) -> None:
-        before = self._plan or ()
-        if plan != self._plan:
+        before, unlogged = self._plan or (), find_unlogged_routes(services)
+        if plan != self._plan or unlogged != self._unlogged_routes:
             self._holder.reject(list_restricted_upstreams(before, plan))
-            self._plan = plan
+            self._plan, self._unlogged_routes = plan, unlogged
             self._settled.clear()
             self._planned.set()
         if not plan and not self._files:
@@ -261,6 +266,8 @@ class Proxy:
             await self._supervisor.stop(STOP_GRACE_S)
             if not self._plan:
                 self._files = {}
+                # A stopped proxy never rotates its log, which may contain the paths of such a route.
+                await self._request_log.delete_unwanted_files(is_obsolete=bool(self._unlogged_routes))
             return ""
         await self._names.ensure_running()
         if logging := await self._request_log.plan_logging():

@@ -36,10 +36,10 @@ class RequestLogSwitch:
             await asyncio.to_thread(self._prepare_files)
         return RequestLogging(has_details=self._has_marker) if self._is_prepared else None
 
-    async def delete_unwanted_files(self) -> None:
-        """Delete the log if the setting turns it off. Call this when Caddy has stopped writing it."""
-        if not self._is_enabled and not self._has_deleted:
-            self._has_deleted = True
+    async def delete_unwanted_files(self, *, is_obsolete: bool = False) -> None:
+        """Delete the log if it is obsolete or turned off. Call this when Caddy has stopped writing it."""
+        if (is_obsolete or not self._is_enabled) and not self._has_deleted:
+            self._has_deleted, self._is_prepared = True, False
             await asyncio.to_thread(self._delete_files)
 
     def invalidate(self) -> None:
@@ -59,7 +59,7 @@ class RequestLogSwitch:
         try:
             self._home.prepare_log(REQUEST_LOG)
             self._update_marker()
-            self._is_prepared, self._error = True, ""
+            self._is_prepared, self._has_deleted, self._error = True, False, ""
         except OSError as error:
             if str(error) != self._error:
                 logger.warning("the graphs omit this node's requests, because the proxy cannot log them: {}", error)

@@ -17,6 +17,7 @@ from cloudless.core.network.proxy.forwarding_headers import CLIENT_ADDRESS
 from cloudless.core.network.proxy.path_masking import PATH_FILTER
 from cloudless.core.network.proxy.served_routes import RequestLogging, ServedRoute
 from cloudless.core.network.requests.logged_request import Cause
+from cloudless.core.network.service_map import ServiceMap
 
 REQUEST_LOG = f"{OWN}/requests.log"
 REQUEST_LOG_MB = 15
@@ -76,6 +77,16 @@ def log_route(served: ServedRoute, logging: RequestLogging | None) -> list[Json]
     if logging.has_details and served.route.request_log is RequestLogMode.ADDRESSES:
         handlers.append(_log_early("client", CLIENT_ADDRESS))
     return handlers
+
+
+def find_unlogged_routes(services: ServiceMap) -> frozenset[tuple[str, str]]:
+    """Return the owner and the name of each route in the cluster that has turned its log off."""
+    return frozenset(
+        (f"{service.namespace}/{service.name}", route.home_page)
+        for service in services.services
+        for route in service.routes
+        if route.request_log is RequestLogMode.OFF
+    )
 
 
 def log_cause(cause: Cause) -> Json:

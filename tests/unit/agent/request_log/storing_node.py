@@ -34,6 +34,7 @@ class StoringNode:
         self.directory = directory / f"requests-{name}"
         self.offset_ms = 0
         self.routes = [serve()]
+        self.unlogged_routes = frozenset()
         self.shortage = (0, 0)
         self.clock = SimpleNamespace(
             wall_ms=lambda: START_MS + self.offset_ms, monotonic_s=lambda: self.offset_ms / 1000
@@ -43,7 +44,8 @@ class StoringNode:
         """Start an agent. The previous one, if any, has crashed."""
         files = LogArchive(self.directory, bytes_max=bytes_max, age_max_s=7 * 86_400, reserve_bytes=0)
         files.measure_shortage = lambda: self.shortage
-        self.store = RequestStore(RequestArchive(files), lambda: self.routes, self.clock, is_enabled=is_enabled)
+        routes, unlogged_routes = lambda: self.routes, lambda: self.unlogged_routes
+        self.store = RequestStore(RequestArchive(files), routes, unlogged_routes, self.clock, is_enabled=is_enabled)
         self.service = AgentRequestLog(self.name, self.store, lambda: self.poll(), lambda: not is_enabled)
         await self.store.load()
         return self

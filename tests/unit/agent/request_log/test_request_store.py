@@ -9,9 +9,8 @@ import pytest
 
 from cloudless.agent.request_log import buffer, store
 from cloudless.agent.state import bounded_writes
-from cloudless.core.model import RequestLogMode
 from cloudless.core.network.requests.request_batch import LostLines
-from tests.unit.agent.request_log.storing_node import DAY_MS, START_MS, StoringNode, build_request, get_ids, serve
+from tests.unit.agent.request_log.storing_node import DAY_MS, START_MS, StoringNode, build_request, get_ids
 
 HOUR_MS = 3_600_000
 
@@ -166,12 +165,12 @@ async def test_a_hung_disk_blocks_nothing_and_costs_only_the_flood_its_requests(
         await node.settle()
 
 
-async def test_a_route_that_turns_its_log_off_loses_its_stored_and_buffered_requests(node):
+async def test_a_route_that_turns_its_log_off_loses_its_requests_even_on_a_former_proxy(node):
     kept = build_request(1, route="other.test")
     await node.add([build_request(0), kept])
     await node.flush()
     await node.add([build_request(2)])
-    node.routes = [serve(request_log=RequestLogMode.OFF)]
+    node.routes, node.unlogged_routes = [], frozenset({("shop/web", "shop.test")})
     await node.settle()
     assert await node.list_ids() == [kept.id]
 
