@@ -19,6 +19,7 @@ from cloudless.errors import AgentUnreachable, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
 from tests.unit.agent.request_log.storing_node import START_MS, StoringNode, build_request, get_ids, serve
+from tests.unit.coordinator.httpapi.serving import serving
 
 
 class Cluster:
@@ -46,12 +47,14 @@ class Cluster:
         methods = ("ReadStoredRequests", "SumPathTimes")
         return nullcontext(SimpleNamespace(**{name: partial(getattr(service, name), context=None) for name in methods}))
 
-    async def list(self, namespace="shop", **fields):
+    def build_handler(self):
         """Each call goes to a new coordinator."""
         clock = self.nodes["n1"].clock
         access = SimpleNamespace(read_view=AsyncMock(return_value=self.view), header=ResponseHeader, clock=clock)
-        handler = RequestLogHandler(SimpleNamespace(access=access, dialer=None))
-        return await handler.ListRequests(ListRequestsRequest(namespace=namespace, **fields), None)
+        return RequestLogHandler(SimpleNamespace(access=access, dialer=None))
+
+    async def list(self, namespace="shop", **fields):
+        return await self.build_handler().ListRequests(ListRequestsRequest(namespace=namespace, **fields), None)
 
     async def list_ids(self, namespace="shop", **fields):
         return get_ids((await self.list(namespace, **fields)).requests)
@@ -226,3 +229,15 @@ def test_a_scan_of_many_paths_does_not_displace_a_slow_path():
         times.add(f"/probe-{number}", 1, 1)
     largest = times.list_largest(3 * PATHS_MAX)
     assert (largest[0].path, len(largest) <= PATHS_MAX) == ("/report", True)
+
+
+async def test_a_time_range_is_read_in_pages_over_http(cluster):
+    await cluster.nodes["n1"].add(requests := [build_request(offset_ms) for offset_ms in range(4)])
+    query = {"namespace": "shop", "sinceMs": START_MS + 1, "untilMs": START_MS + 3, "limit": 1}
+    async with serving() as served:
+        served.handlers["ListRequests"] = cluster.build_handler().ListRequests
+        _, first, _ = await served.ask("GET", "/v1/requests", params=query)
+        _, second, _ = await served.ask("GET", "/v1/requests", params=query | {"cursor": first["nextCursor"]})
+        status, _, _ = await served.ask("GET", "/v1/requests", params=query | {"untilMs": START_MS})
+    assert [line["id"] for line in first["requests"] + second["requests"]] == get_ids(requests[1:3])
+    assert (first["hasMore"], second["hasMore"], status) == (True, False, 400)
