@@ -57,7 +57,7 @@ class Readings:
     def read(self, node_id: str, owner: str, metric: str) -> Reading:
         """A workload that was not on the node before the slowdown used nothing there.
 
-        The shortage series are also ABSENT before a restart of the agent, but then those of the host are too.
+        The shortage series are also ABSENT before a restart of the agent, but then the host's series are too.
         """
         series = self._series.nodes.get(node_id, {})
         values = series.get(SeriesKey(owner, "", metric), ())
