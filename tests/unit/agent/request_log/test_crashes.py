@@ -7,7 +7,7 @@ from cloudless.core.network.proxy.request_log import get_route_id
 from cloudless.core.network.proxy.task_addresses import TaskAddresses
 from cloudless.core.network.service_map import MappedService, MappedTask, ServiceMap
 from tests.unit.agent.request_log.storing_node import START_MS, StoringNode
-from tests.unit.agent.usage_history.test_route_sampler import BLOG, SHOP, Host, format_line
+from tests.unit.agent.usage_history.proxy_host import BLOG, SHOP, Host, format_line
 
 
 class Agent:
