@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from tests.faults.scorecard.alerting.project import PAGES, Project
 from tests.faults.scorecard.slow_routes.site import Site, build_counting_query
 
-QUERY_CPU_MS = 80
+QUERY_CPU_MS = 100
 NEIGHBOR = "batch"
 _CPU_LIMIT = 0.06
 _NEIGHBOR_RESERVED_SHARE = 0.6
