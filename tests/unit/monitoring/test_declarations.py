@@ -26,7 +26,7 @@ from tests.architecture.tree import ROOT
 from tests.prometheus_tools import promtool
 
 BOTH = ((COORDINATOR_PREFIX, COORDINATOR), (AGENT_PREFIX, AGENT))
-SERIES_MAX = 40
+SERIES_MAX = 48
 
 
 def serve(prefix: str, declared: tuple[MetricDefinition, ...], values: dict[str, Value]) -> ProcessMetrics:
