@@ -24,6 +24,7 @@ from cloudless.core.compose.releases.services import (
 )
 from cloudless.core.compose.releases.status import evaluate_release, interrupt
 from cloudless.core.model import (
+    AutoRollbackState,
     ComposeProjectRecord,
     ReleaseKind,
     ReleaseRecord,
@@ -186,6 +187,7 @@ def add_release(
     if earlier:
         evaluated = evaluate_release(view, namespace, earlier[-1], summary.created_at_ms)
         earlier[-1] = interrupt(evaluated, f"release {number} replaced it before all services were ready")
+        earlier[-1] = _drop_wait_notes(earlier[-1])
     if project.name not in ("", name) and not list_services(view, namespace):
         earlier = []  # A different project now uses the namespace.
     if summary.kind is ReleaseKind.DEPLOYMENT:
@@ -257,6 +259,14 @@ def _list_changes(before: Services, after: Services) -> Iterator[ServiceChange]:
             yield ServiceChange(service=get_service_name(before[name]), action="removed")
         elif fields := diff_services(before[name], after[name]):
             yield ServiceChange(service=get_service_name(after[name]), action="changed", fields=fields)
+
+
+def _drop_wait_notes(replaced: ReleaseSummary) -> ReleaseSummary:
+    """Only the newest release is rolled back, so a replaced one no longer waits for that."""
+    rollback = replaced.auto_rollback
+    if rollback is None or rollback.state is not AutoRollbackState.WAITING:
+        return replaced
+    return replace(replaced, auto_rollback=replace(rollback, notes=()))
 
 
 def _select_retained(releases: Sequence[ReleaseSummary]) -> tuple[ReleaseSummary, ...]:

@@ -93,6 +93,7 @@ async def test_a_requested_rollback_removes_the_note_about_the_wait(tmp_path):
         await shop.roll_back()
         (restored,) = list_problems(shop)
         assert restored.message.endswith("was rolled back to release 1: web is not ready: curl exited with code 7")
+        assert not any(release.auto_rollback.notes for release in await shop.list_releases())
 
 
 @virtually
