@@ -60,6 +60,7 @@ from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.node_description import NodeDescription, detect_features
 from cloudless.agent.preview_guard import PreviewGuard
 from cloudless.agent.request_log.archive import build_request_archive
+from cloudless.agent.request_log.proxy_files import expire_proxy_files
 from cloudless.agent.request_log.store import RequestStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
@@ -285,22 +286,33 @@ class Components:
         settings, network = self.settings, self.network
         archive = build_request_archive(settings)
         self.requests = RequestStore(
-            archive, network.list_routes, network.get_unlogged_routes, self.clock, is_enabled=settings.proxy_request_log
+            archive,
+            network.list_routes,
+            network.get_unlogged_routes,
+            self.clock,
+            is_enabled=settings.proxy_request_log,
+            is_logging=network.is_logging_details,
+            boot_id=read_boot_id(),
         )
-        self.stack.push_async_callback(self.requests.flush)
+        self.stack.push_async_callback(self.requests.close)
         routes.on_requests = self.requests.add
         routes.find_position = self.requests.find_position
 
         async def poll() -> None:
             await network.applier.wait_for_first_map("proxy")  # lines cannot be assigned to routes before that
+            await network.wait_for_request_log()
             await routes.poll()
 
         self._request_log_service = request_log.AgentRequestLog(
             settings.node_id,
             self.requests,
             poll,
-            is_log_off=lambda: bool(network.list_routes()) and not network.is_logging_details(),
+            network.explain_request_log_off,
         )
+
+    async def expire_proxy_log(self) -> None:
+        proxy_dir = self.settings.data_dir / proxy_directory.DIRECTORY_NAME
+        await expire_proxy_files(proxy_dir, self.requests.archive.files.age_max_s, self.clock)
 
     def build_disk_diagnoser(self) -> DiskDiagnoser:
         containers = ContainerFiles(self.runner, self.disk_space, self.clock)

@@ -67,6 +67,7 @@ def list_loops(agent: Components) -> list[Coroutine[Any, Any, None]]:
         agent.logs.run(),
         agent.usage.run(),
         agent.requests.run(),
+        agent.expire_proxy_log(),
         agent.build_disk_diagnoser().run(),
         agent.service_faults.run(),
         agent.trash.run(),

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from cloudless.agent.logs.archive_format import AGE_LIMIT, LOW_DISK, ROTATED, SIZE_LIMIT, Gap
-from cloudless.agent.request_log.blocks import DAMAGED, RATE_LIMIT, SEQUENCES_PER_MS
+from cloudless.agent.request_log.blocks import DAMAGED, HOST_CRASH, RATE_LIMIT, SEQUENCES_PER_MS
 from cloudless.agent.request_log.search import RequestSearch
 from cloudless.agent.request_log.store import RequestStore
 from cloudless.core.network.requests.omissions import GAP, NODE_LOG_OFF, UNREACHABLE
@@ -27,15 +27,15 @@ PATHS_MAX = 200
 
 
 class AgentRequestLog:
-    """`poll` reads Caddy's new lines into the store. `is_log_off` is true while a proxy runs without its log."""
+    """`poll` reads Caddy's new lines into the store. `explain_log_off` returns why a proxy has no log, or ""."""
 
     def __init__(
-        self, node_id: str, store: RequestStore, poll: Callable[[], Awaitable[None]], is_log_off: Callable[[], bool]
+        self, node_id: str, store: RequestStore, poll: Callable[[], Awaitable[None]], explain_log_off: Callable[[], str]
     ) -> None:
         self._node_id = node_id
         self._store = store
         self._poll = poll
-        self._is_log_off = is_log_off
+        self._explain_log_off = explain_log_off
         self._thread = ThreadPoolExecutor(1, "request-search")
         self._searches = asyncio.Semaphore(SEARCHES_MAX)
 
@@ -75,11 +75,9 @@ class AgentRequestLog:
         except TimeoutError:
             message = f"recent requests on node {self._node_id} may be missing: its agent has not read them yet"
             return [RequestOmission(kind=UNREACHABLE, node_id=self._node_id, message=message)]
-        if not self._is_log_off():
+        if not (reason := self._explain_log_off()):
             return []
-        message = f"the proxy on node {self._node_id} is not logging requests"
-        if not self._store.is_enabled:
-            message += ", because CLOUDLESS_PROXY_REQUEST_LOG is false"
+        message = f"the proxy on node {self._node_id} is not logging requests, because {reason}"
         return [RequestOmission(kind=NODE_LOG_OFF, node_id=self._node_id, message=message)]
 
     def _describe_gaps(self, gaps: list[tuple[str, Gap]]) -> list[RequestOmission]:
@@ -93,6 +91,7 @@ class AgentRequestLog:
             LOW_DISK: "the node was low on disk space",
             ROTATED: "the agent could not read them from the proxy's log in time",
             RATE_LIMIT: "they arrived faster than the node stores them",
+            HOST_CRASH: "the host crashed or lost power",
             DAMAGED: f"a file in {files.directory} is damaged",
         }.get(gap.reason, "the agent could not write them to its disk")
         first, last = _format_time(gap.first_ms), _format_time(gap.last_ms)

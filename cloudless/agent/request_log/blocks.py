@@ -16,7 +16,7 @@ from cloudless.agent.logs.archive_format import Segment, UnreadableSegmentError
 from cloudless.core.network.requests.logged_request import LoggedRequest
 
 SEQUENCES_PER_MS = 1000
-RATE_LIMIT, DAMAGED = "rate", "damaged"
+RATE_LIMIT, DAMAGED, HOST_CRASH = "rate", "damaged", "crash"
 """The reasons for a gap that only requests have."""
 _SEQUENCE_RANGE = re.compile(r"([0-9]+)-([0-9]+)")
 _FIELDS_END = 1 + len(LoggedRequest._fields)

@@ -15,11 +15,12 @@ from loguru import logger
 
 from cloudless.agent.logs.archive_format import COPY_FAILED, LOW_DISK, ROTATED, Gap
 from cloudless.agent.request_log.archive import Catalog, Checkpoint, RequestArchive
-from cloudless.agent.request_log.blocks import RATE_LIMIT, SEQUENCES_PER_MS, Block
+from cloudless.agent.request_log.blocks import HOST_CRASH, RATE_LIMIT, SEQUENCES_PER_MS, Block
 from cloudless.agent.request_log.buffer import RequestBuffer
-from cloudless.agent.state.bounded_writes import CacheWriter
+from cloudless.agent.request_log.host_crash import BootMarker
+from cloudless.agent.state.bounded_writes import CACHE_WAIT_S, CacheWriter
 from cloudless.core.network.proxy.served_routes import ServedRoute
-from cloudless.core.network.requests.request_batch import LogPosition, RequestBatch
+from cloudless.core.network.requests.request_batch import LogPosition, LostLines, RequestBatch
 from cloudless.core.network.requests.request_filter import get_namespace
 from cloudless.ports import Clock
 
@@ -30,6 +31,8 @@ FLUSH_LOG_BYTES = 7 << 20
 FLUSH_PERIOD_S = 3600.0
 PRUNE_PERIOD_S = 600.0
 CHECK_PERIOD_S = 5.0
+REMOVAL_DELAY_S = 3600.0
+"""How long a route's log must be off before its requests are removed, so that a rolled-back release keeps them."""
 
 
 class Snapshot(NamedTuple):
@@ -51,12 +54,19 @@ class RequestStore:
         clock: Clock,
         *,
         is_enabled: bool,
+        is_logging: Callable[[], bool],
+        boot_id: str,
     ) -> None:
         self.archive = archive
         self.is_enabled = is_enabled
         self._list_routes = list_routes
         self._get_unlogged_routes = get_unlogged_routes
         self._clock = clock
+        self._is_logging = is_logging
+        self._marker = BootMarker(archive.files.directory, boot_id)
+        self._needs_marker = is_enabled
+        self._crash: LostLines | None = None
+        self._unlogged_since_s: dict[tuple[str, str], float] = {}
         self._buffer = RequestBuffer()
         self._catalog = Catalog({}, {})
         self._position: LogPosition | None = None
@@ -78,6 +88,9 @@ class RequestStore:
         if self._position is None and self._catalog.last_sequence > self._clock.wall_ms() * SEQUENCES_PER_MS:
             # The clock has stepped back, so new requests would be mistaken for stored ones.
             self._buffer.sequence = self._catalog.last_sequence
+        if (started_ms := await self._call(self._marker.find_crashed_run_ms)) is not None:
+            since_ms = max(started_ms, self._position.time_ms if self._position else 0)
+            self._crash = LostLines(since_ms, max(since_ms, self._clock.wall_ms()))
 
     async def find_position(self) -> LogPosition | None:
         return self._position
@@ -102,9 +115,20 @@ class RequestStore:
             first_ms = min(times_ms, default=(self._position or batch.position).time_ms)
             self._buffer.add_gap(get_namespace(owner), first_ms, batch.position.time_ms, RATE_LIMIT)
         for lost in batch.lost:
-            routed = {get_namespace(served.owner) for served in self._list_routes()}
-            for namespace in routed | self._catalog.segments.keys():
+            for namespace in self._list_namespaces():
                 self._buffer.add_gap(namespace, lost.since_ms, lost.until_ms, ROTATED)
+        if crash := self._crash:  # the loss starts after the last request that survived
+            survived_ms = [request.time_ms for request in batch.requests if request.time_ms < crash.until_ms]
+            self._crash = crash._replace(since_ms=max([crash.since_ms, *survived_ms]))
+
+    def _list_namespaces(self) -> set[str]:
+        return {get_namespace(served.owner) for served in self._list_routes()} | self._catalog.segments.keys()
+
+    def _list_crash_gaps(self) -> list[tuple[str, Gap]]:
+        if self._crash is None:
+            return []
+        gap = Gap(str(self._crash.since_ms), 0, 0, self._crash.since_ms, self._crash.until_ms, HOST_CRASH)
+        return [(namespace, gap) for namespace in sorted(self._list_namespaces())]
 
     def take_snapshot(self) -> Snapshot:
         catalog = self._catalog
@@ -114,6 +138,7 @@ class RequestStore:
             blocks += (block for block in buffered if block.first_sequence > last_stored)
         gaps = [(namespace, gap) for namespace, stored in catalog.gaps.items() for gap in stored]
         gaps += ((namespace, gap) for (namespace, _), gap in self._buffer.gaps.items())
+        gaps += self._list_crash_gaps()
         return Snapshot(blocks, gaps, max(self._buffer.sequence, catalog.last_sequence))
 
     async def run(self) -> None:
@@ -129,13 +154,28 @@ class RequestStore:
         self._flush_at_s = 0.0
         await self.update()
 
+    async def close(self) -> None:
+        """Write the buffer, and record that the agent has stopped in order."""
+        self._needs_marker = False
+        await self.flush()
+        if self._crash is None:
+            with suppress(OSError):  # on a hung disk, the timeout is an OSError too
+                await asyncio.wait_for(self._call(self._marker.remove), CACHE_WAIT_S)
+
     def _is_flush_due(self) -> bool:
         is_large = self._buffer.size >= FLUSH_BYTES or self._unsaved_log_bytes >= FLUSH_LOG_BYTES
         is_old = self._clock.monotonic_s() >= self._flush_at_s
-        return is_large or (is_old and bool(self._unsaved_log_bytes or self._buffer.blocks or self._buffer.gaps))
+        has_gaps = bool(self._buffer.gaps or self._list_crash_gaps())
+        return is_large or (is_old and bool(self._unsaved_log_bytes or self._buffer.blocks or has_gaps))
+
+    def _find_routes_to_remove(self) -> frozenset[tuple[str, str]]:
+        now_s, known = self._clock.monotonic_s(), self._unlogged_since_s
+        self._unlogged_since_s = {route: known.get(route, now_s) for route in self._get_unlogged_routes()}
+        due_s = now_s - REMOVAL_DELAY_S
+        return frozenset(route for route, since_s in self._unlogged_since_s.items() if since_s <= due_s)
 
     async def _update_archive(self) -> None:
-        unlogged = self._get_unlogged_routes()
+        unlogged = self._find_routes_to_remove()
         newly_unlogged = unlogged - self._removed_routes
         try:
             if await self._is_prune_due():
@@ -148,6 +188,10 @@ class RequestStore:
             if newly_unlogged:
                 await self._call(self.archive.remove_routes, newly_unlogged)
             self._removed_routes = unlogged
+            # The marker of a crashed boot stays until its gap is stored.
+            if self._needs_marker and self._crash is None and self._is_logging():
+                self._needs_marker = False
+                await self._call(self._marker.write, self._clock.wall_ms())
         except OSError as error:
             self._warn(error)
 
@@ -191,6 +235,11 @@ class RequestStore:
             self._buffer.add_gap(block.namespace, block.first_ms, block.last_ms, reason)
 
     async def _write_gaps(self) -> None:
+        if crash_gaps := self._list_crash_gaps():
+            for namespace, gap in crash_gaps:
+                await self._call(self.archive.add_gap, namespace, gap, self._clock.wall_ms() / 1000)
+            self._catalog = await self._call(self.archive.read_catalog)
+            self._crash = None
         gaps = dict(self._buffer.gaps)
         for (namespace, _), gap in gaps.items():
             await self._call(self.archive.add_gap, namespace, gap, self._clock.wall_ms() / 1000)

@@ -21,7 +21,10 @@ from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest, RequestLine
 
 DEFAULT_TAIL = 100
 DEFAULT_RANGE_TAIL = 1000
-_LIKELY_REASONS = "a request is logged when it ends, only if it matches a route, and is kept for up to 7 days"
+_LIKELY_REASONS = (
+    "a request is logged when it ends, only if it matches a route, and is kept for up to 7 days, or until the route "
+    "has had `requestLog: false` for an hour"
+)
 
 
 def print_requests(

@@ -33,7 +33,8 @@ def pop_time_range(params: dict[str, Any]) -> TimeRange:
     """Remove --since and --until from `params` and resolve them. Print the range, unless it is only an age."""
     times = resolve_range(params.pop("since"), params.pop("until"), time.time(), follow=params["follow"])
     if times.until_ms or (times.since_ms and not times.age_s):
-        click.echo(f"showing logs {times.describe()}", err=True)
+        note = "; the timestamps are in UTC" if params["timestamps"] else ""
+        click.echo(f"showing logs {times.describe()}{note}", err=True)
     return times
 
 

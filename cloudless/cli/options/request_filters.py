@@ -21,7 +21,7 @@ def _parse_statuses(ctx: click.Context, parameter: click.Parameter, values: tupl
 
     patterns = [pattern.strip().lower() for value in values for pattern in value.split(",")]
     if invalid := [pattern for pattern in patterns if not is_status_pattern(pattern)]:
-        raise click.BadParameter(f"{invalid[0]!r} is not a status: use a form such as 500, 5xx or 404,5xx")
+        raise click.BadParameter(f"{invalid[0]!r} is not a status from 100 to 599: use a form such as 500 or 404,5xx")
     return patterns
 
 
@@ -101,4 +101,5 @@ def pop_request_filters(params: dict[str, Any]) -> dict[str, Any] | None:
         return None
     if name := next(filter(is_given, _OUTPUT_OPTIONS), ""):
         raise click.UsageError(f"--{name.replace('_', '-')} applies to the output of tasks; omit it to show requests")
+    params["timestamps"] = False  # requests always have their local time
     return {"statuses": statuses, "slower_than_ms": slower_than_ms or 0, "id": request_id}

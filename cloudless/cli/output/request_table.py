@@ -15,7 +15,9 @@ from cloudless.rpc.v1.request_log_pb2 import RequestLine
 
 _METHOD_WIDTH = len("OPTIONS")
 """A visitor chooses the method, so a longer one must not widen its column."""
-_RIGHT_ALIGNED = ("DURATION", "HELD")
+_RIGHT_ALIGNED = ("DURATION", "HELD", "RESPONSE")
+_UNEXPLAINED_MS = 1000
+"""If this much of a duration is neither a hold nor the task's response time, the response time gets a column."""
 
 
 class RequestTable:
@@ -26,6 +28,7 @@ class RequestTable:
         self._qualified = qualified
         self._routes: set[tuple[str, str]] = set()
         self._has_clients = False
+        self._has_delays = False
         self._widths = {"HELD": len("999ms"), "METHOD": _METHOD_WIDTH, "PATH": 0}
         self._fixed = frozenset(self._widths) - {"HELD"}
         self._heading = ""
@@ -33,6 +36,7 @@ class RequestTable:
     def format(self, requests: Sequence[RequestLine]) -> Iterator[str]:
         self._routes |= {(request.workload, request.route) for request in requests}
         self._has_clients = self._has_clients or any(request.client for request in requests)
+        self._has_delays = self._has_delays or any(map(_has_unexplained_delay, requests))
         omitted = self._list_omitted_columns()
         rows = [self._build_row(request, omitted) for request in requests]
         for name, cell in itertools.chain.from_iterable(row.items() for row in rows):
@@ -50,6 +54,7 @@ class RequestTable:
             "SERVICE": self._qualified or len(services) > 1,
             "ROUTE": len(self._routes) > len(services),
             "CLIENT": self._has_clients,
+            "RESPONSE": self._has_delays,
             "NODE": False,
         }
         return {name for name in is_needed if not (self._wide or is_needed[name])}
@@ -62,6 +67,7 @@ class RequestTable:
             "STATUS": str(request.status or ""),
             "DURATION": _format_ms(request.duration_ms),
             "HELD": _format_ms(request.held_ms) if request.held_ms else "",
+            "RESPONSE": _format_ms(request.response_ms) if request.HasField("response_ms") else "",
             "SERVICE": f"{request.namespace}/{request.workload}" if self._qualified else request.workload,
             "TASK": request.task_id,
             "CAUSE": request.cause,
@@ -78,6 +84,11 @@ class RequestTable:
             cell.rjust(self._widths[name]) if name in _RIGHT_ALIGNED else cell.ljust(self._widths[name])
             for name, cell in row.items()
         )
+
+
+def _has_unexplained_delay(request: RequestLine) -> bool:
+    remainder_ms = request.duration_ms - request.held_ms - request.response_ms
+    return request.HasField("response_ms") and remainder_ms >= _UNEXPLAINED_MS
 
 
 def _format_ms(duration_ms: float) -> str:

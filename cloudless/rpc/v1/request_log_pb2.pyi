@@ -224,6 +224,7 @@ class RequestOmission(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """- "unreachable": the node did not respond, or could not read its log.
+    - "non-proxy-unreachable": a node without a proxy did not respond. It has requests only if it used to run one.
     - "too-old": the node's agent has no request log, or the upgrade of the cluster is not finished.
     - "node-log-off": the node's proxy logs no requests.
     - "route-log-off": the route has turned its log off.
@@ -238,7 +239,7 @@ class RequestOmission(_message.Message):
     first_ms: _builtins.int
     last_ms: _builtins.int
     reason: _builtins.str
-    """The reason for a gap: "size", "age", "disk", "failed", "rotated", "rate" or "damaged"."""
+    """The reason for a gap: "size", "age", "disk", "failed", "rotated", "rate", "damaged" or "crash"."""
     def __init__(
         self,
         *,

@@ -5,7 +5,7 @@ import { RANGES, TYPING_DELAY_MS, fromLocalInput, toLocalInput } from "../logs/f
 import { field } from "../ui/fields.js";
 import { setOptions } from "../ui/options.js";
 
-const STATUS_PATTERN = /^[1-9](\d\d|xx)$/;
+const STATUS_PATTERN = /^[1-5](\d\d|xx)$/;
 const ID_PATTERN = /^[0-9a-f-]{8,36}$/;
 const FIELDS = [
   { name: "workload", label: "Service", type: "select" },

@@ -42,6 +42,12 @@ class RequestLogSwitch:
             self._has_deleted, self._is_prepared = True, False
             await asyncio.to_thread(self._delete_files)
 
+    def explain_off(self) -> str:
+        """Return the reason and the fix if the switch keeps the log off, or ""."""
+        if not self._is_enabled:
+            return "CLOUDLESS_PROXY_REQUEST_LOG is false; remove that setting and restart the agent to log them"
+        return f"it cannot write {self._home.path / REQUEST_LOG}; the agent's log has the error" if self._error else ""
+
     def invalidate(self) -> None:
         """Make the next call of `plan_logging` check the file again."""
         self._is_prepared = False

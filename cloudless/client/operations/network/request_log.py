@@ -43,7 +43,7 @@ def build_query(
 
 
 class RequestFeed:
-    """The requests that match the filters in `query`. Omissions are reported as warnings, each once.
+    """The requests that match the filters in `query`. Each omission is one warning, unless the given ID is found.
 
     After `read`, `count` is the number of requests, and `is_cut` is true if `tail` has omitted older ones.
     """
@@ -53,6 +53,7 @@ class RequestFeed:
         self._query = query
         self._reported: set[tuple[str | int, ...]] = set()
         self._unreachable: set[str] = set()
+        self._has_found_id = False
         self.count = 0
         self.is_cut = False
 
@@ -71,7 +72,7 @@ class RequestFeed:
 
     def require_complete(self) -> None:
         """Raise AgentUnreachable if a proxy could not be read, unless the request with the given ID was found."""
-        if self._unreachable and not (self._query.id and self.count):
+        if self._unreachable and not self._has_found_id:
             raise AgentUnreachable(
                 f"the result is incomplete, because the requests on {', '.join(sorted(self._unreachable))} are missing",
                 hint="each node stores its own requests; try again when `cloudless node list` shows it as online",
@@ -113,7 +114,9 @@ class RequestFeed:
             raise MethodNotAllowed(
                 "the coordinator is older than version 0.14 and has no request log", hint="upgrade the cluster"
             ) from error
-        self._report_omissions(page)
+        self._has_found_id |= bool(self._query.id and page.requests)
+        if not self._has_found_id:
+            self._report_omissions(page)
         return page
 
     def _report_omissions(self, page: ListRequestsResponse) -> None:

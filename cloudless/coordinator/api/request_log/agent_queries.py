@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.core import feature_gates
-from cloudless.core.network.requests.omissions import TOO_OLD, UNREACHABLE
+from cloudless.core.network.requests.omissions import NON_PROXY_UNREACHABLE, TOO_OLD, UNREACHABLE
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state import Node, View
 from cloudless.core.state.cluster_view import feature_level_of
@@ -72,8 +72,10 @@ class AgentQuery(Generic[Response]):
             self._omit(node, UNREACHABLE, error.message)
 
     def _omit(self, node: Node, kind: str, reason: str) -> None:
-        subject = "the requests" if self._is_proxy(node) else "any requests of an earlier proxy"
-        message = f"{subject} on node {node.id} are missing: {reason}"
+        message = f"the requests on node {node.id} are missing: {reason}"
+        if not self._is_proxy(node):
+            kind = NON_PROXY_UNREACHABLE
+            message = f"node {node.id} was not searched, which matters only if it used to run a proxy: {reason}"
         self.omissions.append(RequestOmission(kind=kind, node_id=node.id, message=message))
 
     def _is_proxy(self, node: Node) -> bool:

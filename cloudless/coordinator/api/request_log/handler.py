@@ -9,7 +9,7 @@ from typing import Any
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.request_log.agent_queries import AgentQuery
 from cloudless.coordinator.api.request_log.pages import Cursor, build_end_cursor, merge_page
-from cloudless.coordinator.api.request_log.selection import exclude_unlogged_routes, select_scopes
+from cloudless.coordinator.api.request_log.selection import exclude_unlogged_routes, hide_addresses, select_scopes
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.network.requests.omissions import GAP
 from cloudless.core.network.requests.request_filter import (
@@ -44,6 +44,7 @@ class RequestLogHandler:
         )
         await query.run()
         page = merge_page(cursor, query.responses, limit)
+        hide_addresses(view, page.requests)
         if request.tail and not request.cursor:
             page.next_cursor = build_end_cursor(query.responses, now_ms).encode()
         start_ms = page.requests[0].time_ms if page.older_cursor else 0
@@ -76,7 +77,7 @@ def _find_problems(request: pb.ListRequestsRequest) -> Iterator[FieldViolation]:
     if request.until_ms and request.until_ms <= request.since_ms:
         yield FieldViolation("until_ms", "must be later than `since_ms`")
     if not all(map(is_status_pattern, request.statuses)):
-        yield FieldViolation("statuses", "must be status codes such as 404, or classes such as 5xx")
+        yield FieldViolation("statuses", "must be status codes from 100 to 599, or classes such as 5xx")
     if not 0 <= request.slower_than_ms < math.inf:
         yield FieldViolation("slower_than_ms", "must be a non-negative number of milliseconds")
     if request.id and not is_id_prefix(request.id):

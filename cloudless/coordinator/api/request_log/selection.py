@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from cloudless.coordinator.api.workloads import find_workload
@@ -11,7 +11,7 @@ from cloudless.core.model import RequestLogMode
 from cloudless.core.network.requests.omissions import ROUTE_LOG_OFF
 from cloudless.core.network.requests.request_filter import RequestFilter, get_namespace
 from cloudless.core.state import View
-from cloudless.rpc.v1.request_log_pb2 import RequestOmission
+from cloudless.rpc.v1.request_log_pb2 import RequestLine, RequestOmission
 
 
 def select_scopes(view: View, namespace: str, workloads: Sequence[str]) -> dict[str, int]:
@@ -40,6 +40,19 @@ def exclude_unlogged_routes(view: View, wanted: RequestFilter) -> tuple[RequestF
         if route.request_log is RequestLogMode.OFF and wanted.route in ("", route.home_page)
     )
     return replace(wanted, unlogged_routes=frozenset(routes)), [_describe_route(*route) for route in routes]
+
+
+def hide_addresses(view: View, lines: Iterable[RequestLine]) -> None:
+    """Remove each client address whose route no longer logs addresses."""
+    for line in lines:
+        if line.client and not _logs_addresses(view, line):
+            line.client = ""
+
+
+def _logs_addresses(view: View, line: RequestLine) -> bool:
+    workload = view.workloads.get((line.namespace, line.workload))
+    routes = workload.record.spec.service.routes if workload else ()
+    return any(route.home_page == line.route and route.request_log is RequestLogMode.ADDRESSES for route in routes)
 
 
 def _describe_route(owner: str, name: str) -> RequestOmission:

@@ -11,7 +11,7 @@ from cloudless.core.network.requests.logged_request import LoggedRequest
 PAGE_SIZE = 100
 PAGE_SIZE_MAX = 2000
 ID_PREFIX_MIN = 8
-_STATUS_PATTERN = re.compile(r"[1-9](?:[0-9]{2}|xx)")
+_STATUS_PATTERN = re.compile(r"[1-5](?:[0-9]{2}|xx)")
 _ID_PREFIX = re.compile(rf"[0-9a-f-]{{{ID_PREFIX_MIN},36}}")
 
 

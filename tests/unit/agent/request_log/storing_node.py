@@ -36,6 +36,7 @@ class StoringNode:
         self.routes = [serve()]
         self.unlogged_routes = frozenset()
         self.shortage = (0, 0)
+        self.boot_id, self.is_logging = "first", False
         self.clock = SimpleNamespace(
             wall_ms=lambda: START_MS + self.offset_ms, monotonic_s=lambda: self.offset_ms / 1000
         )
@@ -45,8 +46,18 @@ class StoringNode:
         files = LogArchive(self.directory, bytes_max=bytes_max, age_max_s=7 * 86_400, reserve_bytes=0)
         files.measure_shortage = lambda: self.shortage
         routes, unlogged_routes = lambda: self.routes, lambda: self.unlogged_routes
-        self.store = RequestStore(RequestArchive(files), routes, unlogged_routes, self.clock, is_enabled=is_enabled)
-        self.service = AgentRequestLog(self.name, self.store, lambda: self.poll(), lambda: not is_enabled)
+        self.store = RequestStore(
+            RequestArchive(files),
+            routes,
+            unlogged_routes,
+            self.clock,
+            is_enabled=is_enabled,
+            is_logging=lambda: self.is_logging,
+            boot_id=self.boot_id,
+        )
+        self.service = AgentRequestLog(
+            self.name, self.store, lambda: self.poll(), lambda: "" if is_enabled else "it is off"
+        )
         await self.store.load()
         return self
 

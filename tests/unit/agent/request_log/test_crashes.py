@@ -1,7 +1,10 @@
 """The proxy's log and the store together keep a request through a crash of the agent."""
 
+import os
+
 import pytest
 
+from cloudless.adapters.caddy.request_log_expiry import erase_expired_files
 from cloudless.agent.request_log import store
 from cloudless.core.network.proxy.request_log import get_route_id
 from cloudless.core.network.proxy.task_addresses import TaskAddresses
@@ -87,3 +90,21 @@ async def test_a_change_of_the_routes_writes_nothing_while_the_lines_have_no_det
     await agent.receive(f'{{"status":200,"route":"{get_route_id(SHOP)}"}}\n')
     await agent.node.flush()
     assert not agent.node.directory.exists()
+
+
+async def test_the_expired_files_of_an_idle_proxy_are_erased_without_a_gap(agent):
+    proxy = agent.proxy
+    await agent.receive(format_line(START_MS, path="/old"))
+    proxy.rotate(START_MS)
+    await agent.receive(*(format_line(START_MS + number, path="/old") for number in range(1, 400)))
+    await agent.node.flush()
+    paths, size = list(proxy.path.parent.iterdir()), proxy.path.stat().st_size
+    erase_expired_files(proxy.proxy_dir, START_MS / 1000 - 60)
+    assert [b"/old" in path.read_bytes() for path in paths] == [True, True]
+    for path in paths:
+        os.utime(path, (1, 1))
+    erase_expired_files(proxy.proxy_dir, 2)
+    assert ([b"/old" in path.read_bytes() for path in paths], proxy.path.stat().st_size) == ([False, False], size)
+    proxy.write(START_MS + 9000)
+    await agent.start()
+    assert (len(await agent.node.list_ids()), await agent.node.list_gaps()) == (401, [])

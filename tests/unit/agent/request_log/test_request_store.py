@@ -172,7 +172,46 @@ async def test_a_route_that_turns_its_log_off_loses_its_requests_even_on_a_forme
     await node.add([build_request(2)])
     node.routes, node.unlogged_routes = [], frozenset({("shop/web", "shop.test")})
     await node.settle()
+    node.offset_ms = HOUR_MS
+    await node.settle()
     assert await node.list_ids() == [kept.id]
+
+
+async def test_a_log_that_is_turned_off_only_briefly_keeps_its_requests(node):
+    await node.add(requests := [build_request(0)])
+    await node.flush()
+    off = frozenset({("shop/web", "shop.test")})
+    for minute, routes in ((0, off), (59, off), (60, frozenset()), (61, off), (120, off)):
+        node.offset_ms, node.unlogged_routes = minute * 60_000, routes
+        await node.settle()
+    assert await node.list_ids() == get_ids(requests)
+
+
+async def test_a_crash_of_the_host_is_a_lasting_gap_after_the_last_surviving_request(node):
+    node.is_logging = True
+    await node.settle()
+    node.boot_id, node.offset_ms = "second", 60_000
+    for _ in range(2):  # the agent crashes too, before it has stored the gap
+        await node.start()
+        await node.add([build_request(5000), build_request(61_000)])
+        await node.settle()
+    (gap,) = (await node.read()).omissions
+    assert (gap.reason, gap.first_ms - START_MS, gap.last_ms - START_MS) == ("crash", 5000, 60_000)
+    await node.flush()
+    await node.start()
+    assert list((await node.read()).omissions) == [gap]
+
+
+async def test_a_crash_of_the_agent_and_an_orderly_reboot_are_no_gaps(node):
+    node.is_logging = True
+    await node.settle()
+    await node.start()
+    await node.settle()
+    assert not await node.list_gaps()
+    await node.store.close()
+    node.boot_id = "second"
+    await node.start()
+    assert not await node.list_gaps()
 
 
 async def test_a_node_that_turns_its_log_off_deletes_its_archive(node):

@@ -74,6 +74,12 @@ def test_the_range_is_sent_and_named_on_stderr(coordinator):
     assert request.since_s > 0
 
 
+def test_the_range_says_that_timestamps_are_in_utc(coordinator):
+    coordinator.answer(rpc_catalog.READ_LOGS, [START, chunk("web-a", 5, b"one\n"), END])
+    result = run(coordinator, "workload", "logs", "web", "--since", "2026-01-01 01:00", "--timestamps")
+    assert result.stderr.endswith("; the timestamps are in UTC\n")
+
+
 def test_a_coordinator_that_ignores_the_end_is_an_error(coordinator):
     coordinator.answer(rpc_catalog.READ_LOGS, [START, chunk("web-a", round(time.time() * 1000), b"late\n"), END])
     result = run(coordinator, "workload", "logs", "web", "--until", "1h")

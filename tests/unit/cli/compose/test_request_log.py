@@ -98,7 +98,7 @@ def test_an_id_is_found_without_a_project_although_another_proxy_is_down(coordin
     result = run(coordinator, "logs", "--id", ID.upper())
     (request,) = asked(coordinator, rpc_catalog.LIST_REQUESTS)
     assert (request.all_namespaces, request.id, request.since_ms) == (True, ID, 0)
-    assert (result.exit_code, "shop/web" in result.stdout) == (0, True)
+    assert (result.exit_code, "shop/web" in result.stdout, result.stderr) == (0, True, "")
 
 
 @pytest.mark.parametrize(("omissions", "exit_code"), [([], 4), ([UNREACHABLE], 3)])
@@ -138,6 +138,8 @@ def test_an_older_coordinator_is_named(coordinator):
         (["--slower-than", "1s"], "add --requests"),
         (["--requests", "--previous"], "--previous applies to the output of tasks"),
         (["--requests", "--status", "50"], "is not a status"),
+        (["--requests", "--status", "600"], "from 100 to 599"),
+        (["--requests", "--status", "6xx"], "from 100 to 599"),
         (["--requests", "--slower-than", "500"], "with a unit"),
         (["--id", "3f2a"], "at least its first 8"),
         (["--id", ""], "is not a request ID"),
@@ -153,3 +155,14 @@ def test_separate_gaps_with_the_same_reason_are_each_reported_once(coordinator):
     gaps = [{"kind": "gap", "reason": "rate", "first_ms": ms, "message": name} for name, ms in starts_ms.items()]
     serve(coordinator, [build_line()], gaps)
     assert read(coordinator).stderr == "warning: morning\nwarning: afternoon\n"
+
+
+@pytest.mark.parametrize(("response_ms", "cells"), [(12, ["9.9s", "-", "12ms"]), (9890, ["9.9s", "-", "web-a"])])
+def test_the_response_time_is_shown_if_the_task_did_not_cause_the_duration(coordinator, response_ms, cells):
+    serve(coordinator, [build_line(duration_ms=9900, response_ms=response_ms, task_id="web-a")])
+    assert read(coordinator).stdout.splitlines()[1].split()[5:8] == cells
+
+
+def test_the_range_does_not_announce_utc_for_requests(coordinator):
+    serve(coordinator, [build_line()])
+    assert read(coordinator, "-t", "--since", "2026-01-01 01:00").stderr.count("UTC") == 0

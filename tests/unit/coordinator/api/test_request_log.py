@@ -189,6 +189,7 @@ async def test_omissions_name_nodes_and_routes(cluster):
     "fields",
     [
         {"statuses": ["5x"]},
+        {"statuses": ["600"]},
         {"id": "1234567"},
         {"limit": 2001},
         {"slower_than_ms": float("nan")},
@@ -241,3 +242,16 @@ async def test_a_time_range_is_read_in_pages_over_http(cluster):
         status, _, _ = await served.ask("GET", "/v1/requests", params=query | {"untilMs": START_MS})
     assert [line["id"] for line in first["requests"] + second["requests"]] == get_ids(requests[1:3])
     assert (first["hasMore"], second["hasMore"], status) == (True, False, 400)
+
+
+async def test_an_offline_node_without_a_proxy_does_not_make_the_result_incomplete(cluster, monkeypatch):
+    monkeypatch.setattr(agent_queries, "is_proxy_node", lambda node, network: node.id != "n3")
+    cluster.view.nodes |= {name: describe_node(name, reachable=False) for name in ("n2", "n3")}
+    assert [item.kind for item in (await cluster.list()).omissions] == ["unreachable", "non-proxy-unreachable"]
+
+
+@pytest.mark.parametrize(("mode", "client"), [(RequestLogMode.ADDRESSES, "192.0.2.7"), (None, "")])
+async def test_a_stored_address_is_shown_only_while_its_route_logs_addresses(cluster, mode, client):
+    await cluster.nodes["n1"].add([build_request(0, owner, client="192.0.2.7") for owner in ("shop/web", "shop/gone")])
+    cluster.add_workload("shop", "web", request_log=mode)
+    assert [line.client for line in (await cluster.list()).requests] == [client, ""]
