@@ -13,7 +13,7 @@ from typing import Any
 from cloudless.adapters.docker.container_state import read_usage, row_name
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.host import tar_stream
-from cloudless.adapters.host.shortage_counters import find_container_cgroups, read_cgroup_counters
+from cloudless.adapters.host.shortage_counters import find_container_cgroups, read_cgroup_counters, read_cpu_s
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import TemporaryError
 
@@ -57,7 +57,10 @@ async def _measure(engine: Engine, row: dict[str, Any]) -> Usage | None:
 
 def _add_cgroup_counters(usage: Usage, container_id: str) -> Usage:
     """Keep Docker's throttling counters, which are available even if the agent cannot see the container's cgroups."""
-    counters = read_cgroup_counters(find_container_cgroups(container_id))
+    cgroups = find_container_cgroups(container_id)
+    if usage.cpu_s <= 0:  # Without the CPU controller, Docker can report zero although the kernel counts the time.
+        usage = replace(usage, cpu_s=max(usage.cpu_s, read_cpu_s(cgroups)))
+    counters = read_cgroup_counters(cgroups)
     counters = replace(counters, periods=usage.counters.periods, throttled_periods=usage.counters.throttled_periods)
     return replace(usage, counters=counters)
 

@@ -64,6 +64,12 @@ def read_cgroup_counters(cgroups: CgroupDirectories) -> ShortageCounters:
     )
 
 
+def read_cpu_s(cgroups: CgroupDirectories) -> float:
+    """A cgroup of version 2 counts its CPU time even without the CPU controller."""
+    usage_us = _read_entries(cgroups.unified, "cpu.stat").get("usage_usec")
+    return UNKNOWN if usage_us is None else usage_us / 1e6
+
+
 def read_host_counters(root: Path = Path("/")) -> ShortageCounters:
     """`root` contains /proc, /run and /sys."""
     ticks = _read_cpu_ticks(root)

@@ -133,6 +133,14 @@ async def test_docker_supplies_the_throttling_of_a_container_whose_cgroups_are_n
     assert read_usage({}).counters == ShortageCounters()
 
 
+@pytest.mark.parametrize(("docker_ns", "expected_s"), [(0, 0.655558), (None, 0.655558), (500_000_000, 0.5)])
+def test_the_cgroup_supplies_the_cpu_time_that_docker_lacks(tmp_path, monkeypatch, docker_ns, expected_s):
+    write_v2(tmp_path, files=UNIFIED)
+    monkeypatch.setattr(resource_usage, "find_container_cgroups", lambda _: find_container_cgroups(ID, tmp_path))
+    usage = read_usage({"cpu_stats": {"cpu_usage": {"total_usage": docker_ns}}})
+    assert resource_usage._add_cgroup_counters(usage, ID).cpu_s == expected_s
+
+
 def test_a_process_task_has_pressure_only_in_its_own_unified_cgroup(tmp_path):
     write_v1(tmp_path, "task", unified=UNIFIED)
     write_files(tmp_path / "v2", V2)
