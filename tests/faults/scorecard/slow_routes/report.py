@@ -23,7 +23,7 @@ Each site has {VISITORS} visitors, who pause for {PAUSE_S:g} s between pages and
 
 The causes start after {USUAL_TRAFFIC_S // 60} minutes of traffic. They run concurrently, except that
 `slow-neighbor` runs last. Each must get its verdict and exactly one `route-slow` warning within {WARNING_LIMIT_S} s.
-It is then repaired, and must get one all-clear within {ALL_CLEAR_WAIT_S} s.
+It is then repaired, and the warning must end within {ALL_CLEAR_WAIT_S} s and get one all-clear.
 No notification may contain a path.
 
 | Row | Cause | Expected verdict | Verdict | Usual p95 | Slow p95 | Warned | Warnings | All-clears | Goals |
