@@ -173,7 +173,9 @@ async def _review(
         return replace(slowdown, ended_at_ms=now_ms)
     is_due = round((now_ms - slowdown.reported_at_ms) / MINUTE_MS) % REVIEW_MINUTES == 0
     period = select_slowdown(minutes, slowdown.usual, slowdown.since_ms)
-    if not period or not (is_due or slowdown.bottleneck.verdict == Verdict.UNKNOWN):
+    was_unknown = slowdown.bottleneck.verdict == Verdict.UNKNOWN
+    if not period or not (is_due or was_unknown):
         return slowdown
     bottleneck = await measurements.find_bottleneck(site, period, slowdown.bottleneck)
-    return slowdown if bottleneck.verdict == Verdict.UNKNOWN else replace(slowdown, bottleneck=bottleneck)
+    is_update = bottleneck.verdict != Verdict.UNKNOWN or (was_unknown and is_due)
+    return replace(slowdown, bottleneck=bottleneck) if is_update else slowdown

@@ -9392,6 +9392,7 @@ class Bottleneck(_message.Message):
     IS_ASSUMED_FIELD_NUMBER: _builtins.int
     IS_UNCHANGED_FIELD_NUMBER: _builtins.int
     COINCIDENCES_FIELD_NUMBER: _builtins.int
+    IS_UNSUPPORTED_FIELD_NUMBER: _builtins.int
     verdict: _builtins.str
     service: _builtins.str
     node_id: _builtins.str
@@ -9399,6 +9400,7 @@ class Bottleneck(_message.Message):
     """In millicores or MiB."""
     is_assumed: _builtins.bool
     is_unchanged: _builtins.bool
+    is_unsupported: _builtins.bool
     @_builtins.property
     def coincidences(self) -> _containers.RepeatedCompositeFieldContainer[Global___Coincidence]: ...
     def __init__(
@@ -9411,10 +9413,11 @@ class Bottleneck(_message.Message):
         is_assumed: _builtins.bool = ...,
         is_unchanged: _builtins.bool = ...,
         coincidences: _abc.Iterable[Global___Coincidence] | None = ...,
+        is_unsupported: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coincidences", b"coincidences", "is_assumed", b"is_assumed", "is_unchanged", b"is_unchanged", "limit", b"limit", "node_id", b"node_id", "service", b"service", "verdict", b"verdict"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coincidences", b"coincidences", "is_assumed", b"is_assumed", "is_unchanged", b"is_unchanged", "is_unsupported", b"is_unsupported", "limit", b"limit", "node_id", b"node_id", "service", b"service", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

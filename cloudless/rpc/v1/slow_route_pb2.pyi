@@ -164,9 +164,9 @@ class RouteDiagnosis(_message.Message):
     "unknown" (measurements are missing). The `route-slow` problem has the same code as its reason.
     """
     service: _builtins.str
-    """The workload that is short of the resource, as `NAMESPACE/NAME`. Empty for "none" and "unknown"."""
+    """The workload that is short of the resource or lacks readings, as `NAMESPACE/NAME`. Empty for "none"."""
     node_id: _builtins.str
-    """The node on which it is short."""
+    """The node on which it is short or lacks readings."""
     message: _builtins.str
     """The slowdown, the verdict and the coincidences for people. It contains no path."""
     fix: _builtins.str

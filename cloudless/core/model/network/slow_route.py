@@ -41,11 +41,12 @@ class Coincidence(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bottleneck(Evolving):
-    """`service` is the workload that is short of the resource on `node_id`, as NAMESPACE/NAME.
+    """`service` is the workload that is short of the resource, or lacks readings, on `node_id`, as NAMESPACE/NAME.
 
     - `limit`: the limit that it has reached, in millicores or MiB.
     - `is_assumed`: the routed workload does not declare it as a dependency.
     - `is_unchanged`: the resource was already short before the slowdown.
+    - `is_unsupported`: the verdict is unknown because the host cannot provide the service's readings.
     """
 
     verdict: str = ""
@@ -54,6 +55,7 @@ class Bottleneck(Evolving):
     limit: int = 0
     is_assumed: bool = False
     is_unchanged: bool = False
+    is_unsupported: bool = False
     coincidences: tuple[Coincidence, ...] = ()
 
 

@@ -256,6 +256,17 @@ async def test_the_record_of_a_deleted_route_disappears_and_no_agent_is_queried_
 
 
 @virtually
+async def test_stopping_a_slow_service_sends_one_all_clear(monkeypatch):
+    async with serving_site(monkeypatch) as site:
+        await site.run(10, FAST)
+        await site.run(7, SLOW)
+        web = site.view.workloads["shop", "web"].record
+        await site.cluster.add_workload(replace(web, spec=replace(web.spec, replicas=0)))
+        (all_clear,) = await site.run(5, IDLE)
+        assert all_clear.startswith("Resolved: shop.test")
+
+
+@virtually
 async def test_nothing_is_stored_below_the_feature_level(monkeypatch):
     async with serving_site(monkeypatch, level="0.13") as site:
         assert await site.run(10, FAST) + await site.run(10, SLOW) == []

@@ -52,11 +52,7 @@ def find_bottleneck(
         # After an hour or a restart of the agent, only the earlier result shows what rose with the slowdown.
         is_ruled_out = previous.verdict == Verdict.NONE
         shortages = confirmed or [other for other in shortages if other.evidence.is_saturated or not is_ruled_out]
-    if shortages:
-        bottleneck = _select_victim(readings, shortages)
-    else:
-        is_measured = all(ShortageAnalysis(readings, placement.tasks).is_measured() for placement in placements)
-        bottleneck = Bottleneck(verdict=(Verdict.NONE if placements and is_measured else Verdict.UNKNOWN).value)
+    bottleneck = _select_victim(readings, shortages) if shortages else _rule_out_shortages(readings, placements)
     declared, _ = list_possible_dependencies(facts, record)
     own_services = [name_of(other) for other in (record, *declared)]
     return replace(bottleneck, coincidences=list_coincidences(facts.view, record, bottleneck, readings, own_services))
@@ -89,6 +85,20 @@ def _list_shortages(readings: Readings, placement: _Placement) -> Iterator[_Shor
             is_unchanged=evidence.is_unchanged,
         )
         yield _Shortage(evidence, bottleneck)
+
+
+def _rule_out_shortages(readings: Readings, placements: Sequence[_Placement]) -> Bottleneck:
+    """The verdict is unknown if a service lacks readings. It then names the first such service."""
+    for placement in placements:
+        analysis = ShortageAnalysis(readings, placement.tasks)
+        if not analysis.is_measured():
+            return Bottleneck(
+                verdict=Verdict.UNKNOWN.value,
+                service=analysis.service,
+                node_id=analysis.node_id,
+                is_unsupported=analysis.is_unsupported(),
+            )
+    return Bottleneck(verdict=(Verdict.NONE if placements else Verdict.UNKNOWN).value)
 
 
 def _list_confirmed(shortages: Sequence[_Shortage], previous: Bottleneck) -> list[_Shortage]:

@@ -31,21 +31,34 @@ _SHARED_RESOURCES: dict[str, tuple[str, float]] = {
 """The series that shows who uses a resource of the host, and the least usage that is worth naming."""
 HOST_SHARE_MIN = 0.25
 """A neighbor that accounts for less of the host's usage, or of its rise, does not explain it."""
+BUSY_NEIGHBOR_MILLICORES = 600
+"""A neighbor that uses this much is named even if the route's own services or the host's other processes use more."""
 
 
 def list_coincidences(
     view: View, record: WorkloadRecord, bottleneck: Bottleneck, readings: Readings, own_services: Collection[str]
 ) -> tuple[Coincidence, ...]:
     """Return at most one of each kind. `own_services` serve the route, so they are no neighbors."""
-    consumer = find_top_consumer(readings, bottleneck)
     node_id = bottleneck.node_id if bottleneck.verdict in _SHARED_RESOURCES else ""
     names = {
-        CoincidenceKind.NEIGHBOR: "" if consumer in (bottleneck.service, *own_services) else consumer,
+        CoincidenceKind.NEIGHBOR: _find_neighbor(readings, bottleneck, (bottleneck.service, *own_services)),
         CoincidenceKind.BACKUP: next(_list_backups(view, record.namespace, node_id, readings.period), ""),
         CoincidenceKind.FIRST_COPY: next(_list_first_copies(view, record.namespace, node_id), ""),
         CoincidenceKind.RELEASE: _find_release(view, record, readings.period.since_ms),
     }
     return tuple(Coincidence(kind=kind.value, name=name) for kind, name in names.items() if name)
+
+
+def _find_neighbor(readings: Readings, bottleneck: Bottleneck, own_services: Collection[str]) -> str:
+    consumer = find_top_consumer(readings, bottleneck)
+    if consumer and consumer not in own_services:
+        return consumer
+    if bottleneck.verdict != Verdict.HOST_CPU:
+        return ""
+    neighbors = (owner for owner in readings.list_owners(bottleneck.node_id) if owner not in own_services)
+    usages = {owner: readings.read(bottleneck.node_id, owner, CPU).value for owner in neighbors}
+    busy = (owner for owner, usage in usages.items() if usage >= BUSY_NEIGHBOR_MILLICORES)
+    return max(busy, key=usages.__getitem__, default="")
 
 
 def find_top_consumer(readings: Readings, bottleneck: Bottleneck) -> str:

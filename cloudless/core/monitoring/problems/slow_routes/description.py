@@ -55,7 +55,7 @@ class BottleneckDescription:
     @property
     def fix(self) -> str:
         steps = [self._suggest_remedy()]
-        if CoincidenceKind.BACKUP in self._names:
+        if CoincidenceKind.BACKUP in self._names and self._bottleneck.verdict != Verdict.UNKNOWN:
             steps.append("If this recurs with each backup, schedule the backups for a quieter time.")
         if CoincidenceKind.FIRST_COPY in self._names:
             steps.insert(0, "Wait for the first copy to finish, because later copies contain only the changes.")
@@ -84,7 +84,15 @@ class BottleneckDescription:
             Verdict.DISK: f"{service} is waiting for the disk of {node}",
             Verdict.NONE: "no resource is short",
         }
-        return sentences.get(bottleneck.verdict, "the bottleneck is unknown, because measurements are missing")
+        return sentences.get(bottleneck.verdict, f"the bottleneck is unknown, because {self._describe_gap()}")
+
+    def _describe_gap(self) -> str:
+        service, node = self._bottleneck.service, self._bottleneck.node_id
+        if not service:
+            return "no task was measured"
+        if self._bottleneck.is_unsupported:
+            return f"{node} cannot measure what {service} waits for"
+        return f"{node} has not reported readings of {service} yet"
 
     def _describe_coincidence(self, coincidence: Coincidence) -> str:
         name = coincidence.name
@@ -109,14 +117,16 @@ class BottleneckDescription:
             Verdict.MEMORY_LIMIT: f"Raise {self._name_limit('memory', service)}, and deploy it again.",
             Verdict.HOST_MEMORY: self._suggest_sharing("memory", "memory"),
             Verdict.DISK: self._suggest_disk_remedy(),
-            Verdict.NONE: "Check the paths with the most total time, which `cloudless doctor` lists, for a slow "
-            f"query, a lock, a slow external service or too few workers. Run {requests} to see the slow requests.",
+            Verdict.NONE: "Look for a slow query, a lock, a slow external service or too few workers. "
+            f"Run {requests} to see the slow requests.",
         }
-        return remedies.get(
-            self._bottleneck.verdict,
-            f"Run {requests} to see the slow requests. To name a bottleneck, each node needs a current agent that "
-            "responds, and a kernel with pressure stall information (boot option `psi=1`).",
-        )
+        return remedies.get(self._bottleneck.verdict, self._suggest_measuring())
+
+    def _suggest_measuring(self) -> str:
+        node = self._bottleneck.node_id or "the node"
+        if self._bottleneck.is_unsupported:
+            return f"Enable pressure stall information on {node}; see docs/reference/requests.md#readings."
+        return f"Wait two minutes. If the readings are still missing, check that {node} is online and up to date."
 
     def _suggest_sharing(self, resource: str, hardware: str) -> str:
         node, neighbor = self._bottleneck.node_id, self._names.get(CoincidenceKind.NEIGHBOR)

@@ -70,6 +70,14 @@ class Readings:
         ]
         return Reading(fmean(during) if during else UNKNOWN, median(before) if before else UNKNOWN)
 
+    def is_unsupported(self, node_id: str, owner: str, metric: str) -> bool:
+        """Return whether the agent measured the workload's CPU usage, but never got this reading with it."""
+        series = self._series.nodes.get(node_id, {})
+        usages, values = (series.get(SeriesKey(owner, "", name), ()) for name in (CPU, metric))
+        indexes = self._list_indexes(self.period.minutes, values) if usages else []
+        has_failed = any(usages[index] >= 0 and values[index] == UNKNOWN for index in indexes)
+        return has_failed and not self.read(node_id, owner, metric).is_known
+
     def _list_indexes(self, minutes: Sequence[Responses], values: Sequence[float]) -> list[int]:
         indexes = ((minute.start_ms - self._series.start_ms) // MINUTE_MS for minute in minutes)
         return [index for index in indexes if 0 <= index < len(values)]

@@ -15,6 +15,7 @@ from cloudless.core.state import Task
 from cloudless.core.tasks.crash_history import FailureReason
 
 THROTTLED_PERCENT = 25.0
+ALWAYS_THROTTLED_PERCENT = 90.0
 PRESSURE_PERCENT = 10.0
 """Pressure is a share of the minute, so a service that is mostly idle shows little even if every request waits."""
 HOST_PRESSURE_PERCENT = 25.0
@@ -56,11 +57,19 @@ class ShortageAnalysis:
         knows_throttling = not self.limits.cpu_millicores or self._read(metrics.CPU_THROTTLED).is_known
         return knows_throttling and all(map(self._is_pressure_measured, _PRESSURES))
 
+    def is_unsupported(self) -> bool:
+        """Return whether the host cannot provide a reading, as opposed to not having taken it yet."""
+        required = (metrics.CPU_THROTTLED, *_PRESSURES) if self.limits.cpu_millicores else _PRESSURES
+        return any(self._readings.is_unsupported(self.node_id, self.service, metric) for metric in required)
+
     def _is_pressure_measured(self, metric: str) -> bool:
         return self._read(metric).is_known or 0 <= self._read(metric, NODE).value < PRESSURE_PERCENT
 
     def _find_cpu_shortages(self) -> dict[Verdict, Evidence]:
-        """Throttling also counts as CPU pressure, so it takes precedence unless only the pressure has risen."""
+        """Throttling also counts as CPU pressure, so it takes precedence unless only the pressure has risen.
+
+        A service that still gets all that its limit allows is not short of the host's CPU, whatever has risen.
+        """
         throttling, pressure = self._assess_throttling(), self._assess_pressure(metrics.CPU_PRESSURE)
         steal = _assess(self._read(metrics.CPU_STEAL, NODE), STEAL_PERCENT, is_own=False)
         is_idle = 0 <= self._read(CPU).value < IDLE_MILLICORES
@@ -68,6 +77,8 @@ class ShortageAnalysis:
             pressure = None
         if is_idle and not pressure:
             steal = None
+        if pressure and throttling and pressure.is_own and pressure.has_risen and self._uses_whole_cpu_limit():
+            throttling = throttling._replace(has_risen=True, is_unchanged=False)
         if pressure and throttling and throttling.has_risen >= pressure.has_risen:
             pressure = None
         if pressure and steal and steal.has_risen >= pressure.has_risen:
@@ -83,8 +94,11 @@ class ShortageAnalysis:
             # A task that runs in short bursts reaches its limit in few periods, but then waits for long.
             is_waiting = self._read(metrics.CPU_PRESSURE).value >= PRESSURE_PERCENT
             return _assess(throttled, PRESSURE_PERCENT if is_waiting else THROTTLED_PERCENT)
-        is_at_limit = is_exhausted(usage.value / len(self._tasks), self.limits.cpu_millicores)
-        return Evidence(usage.has_risen(0), True, 1) if is_at_limit else None
+        return Evidence(usage.has_risen(0), True, 1) if self._uses_whole_cpu_limit() else None
+
+    def _uses_whole_cpu_limit(self) -> bool:
+        is_at_limit = is_exhausted(self._read(CPU).value / len(self._tasks), self.limits.cpu_millicores)
+        return is_at_limit or self._read(metrics.CPU_THROTTLED).value >= ALWAYS_THROTTLED_PERCENT
 
     def _is_any_workload_throttled(self) -> bool:
         owners = self._readings.list_owners(self.node_id)

@@ -8,11 +8,12 @@ from typing import NamedTuple
 from cloudless.core.model import UsualTimes
 from cloudless.core.monitoring.problems.slow_routes.responses import SLOW_MS, Responses, add_responses
 from cloudless.core.monitoring.problems.slow_routes.slowdown_rule import (
+    RECOVERY_RESPONSES_MIN,
     SLOW_MINUTES,
     is_slower_than_usual,
     list_slow_minutes,
 )
-from cloudless.core.monitoring.usage_history.route_traffic import RECENT_REQUESTS_MIN
+from cloudless.core.monitoring.usage_history.route_traffic import RECENT_MINUTES, RECENT_REQUESTS_MIN
 from cloudless.core.monitoring.usage_history.series import MINUTE_MS
 
 BASELINE_MINUTES = 10
@@ -48,12 +49,24 @@ def select_slowdown(minutes: Sequence[Responses], usual: UsualTimes, since_ms: i
 
 def select_slow_traffic(minutes: Sequence[Responses]) -> SlowPeriod | None:
     """Return the latest traffic if it is slow, however little it is and whatever is usual."""
-    recent: list[Responses] = []
-    for minute in reversed(minutes):
-        if sum(later.total for later in recent) >= RECENT_REQUESTS_MIN:
-            break
-        recent.insert(0, minute)
-    window = add_responses(recent)
-    if not window.is_slow or window.count_above(SLOW_MS) <= min(OUTLIERS_MAX, window.total / 2):
+    recent = _list_latest(minutes, RECENT_REQUESTS_MIN)
+    has_recovered = not add_responses(_list_latest(minutes, RECOVERY_RESPONSES_MIN)).count_above(SLOW_MS)
+    if not _is_slow(recent) and not has_recovered:
+        recent = minutes[-RECENT_MINUTES:]  # `ingress list` shows these, in which a few outliers per minute add up.
+    if not _is_slow(recent):
         return None
     return SlowPeriod(0, [minute for minute in recent if minute.is_slow][-SLOW_MINUTES:], ())
+
+
+def _list_latest(minutes: Sequence[Responses], responses_min: int) -> Sequence[Responses]:
+    latest: list[Responses] = []
+    for minute in reversed(minutes):
+        if sum(later.total for later in latest) >= responses_min:
+            break
+        latest.insert(0, minute)
+    return latest
+
+
+def _is_slow(minutes: Sequence[Responses]) -> bool:
+    window = add_responses(minutes)
+    return window.is_slow and window.count_above(SLOW_MS) > min(OUTLIERS_MAX, window.total / 2)

@@ -85,6 +85,16 @@ CASES = {
         "host-cpu",
         DB,
     ),
+    "more load on a service that is always throttled": (
+        {(DB, CPU_THROTTLED): (90, 100), (DB, CPU_PRESSURE): (15, 80)},
+        "cpu-limit",
+        DB,
+    ),
+    "more load on a service that uses its whole limit": (
+        {(DB, CPU_THROTTLED): (60, 70), (DB, CPU_PRESSURE): (15, 60), (DB, CPU): (440, 480)},
+        "cpu-limit",
+        DB,
+    ),
     "steal time": ({(NODE, CPU_STEAL): (1, 40), (WEB, CPU_PRESSURE): (1, 30)}, "cpu-steal", WEB),
     "steal time, which tasks do not see as pressure": (
         {(NODE, CPU_STEAL): (1, 40), (DB, CPU): (300, 300)},
@@ -92,7 +102,7 @@ CASES = {
         DB,
     ),
     "steal time and idle services": ({(NODE, CPU_STEAL): (1, 40)}, "none", ""),
-    "a busy host and idle services": (NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60)}, "unknown", ""),
+    "a busy host and idle services": (NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60)}, "unknown", WEB),
     "a busy host and a busy service": (
         NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60), (DB, CPU): (90, 80)},
         "host-cpu",
@@ -117,7 +127,7 @@ CASES = {
     ),
     "only other processes wait": ({(NODE, IO_PRESSURE): (0, 80)}, "none", ""),
     "a worker that is always throttled": ({(WORKER, CPU_THROTTLED): (100, 100)}, "none", ""),
-    "no pressure at all": (NO_PRESSURE, "unknown", ""),
+    "no pressure at all": (NO_PRESSURE, "unknown", WEB),
     "no pressure, but throttling": (THROTTLED_DB | NO_PRESSURE, "cpu-limit", DB),
     "only usage": (NO_PRESSURE | {(DB, CPU_THROTTLED): (UNKNOWN, UNKNOWN), (DB, CPU): (50, 495)}, "cpu-limit", DB),
     "only the host's pressure, which is low": (NO_TASK_PRESSURE, "none", ""),
@@ -125,7 +135,7 @@ CASES = {
     "the host's pressure comes from a throttled neighbor": (
         NO_TASK_PRESSURE | {(NODE, CPU_PRESSURE): (0, 60), (HOG, CPU_THROTTLED): (0, 100), (DB, CPU): (90, 80)},
         "unknown",
-        "",
+        WEB,
     ),
 }
 
@@ -139,7 +149,29 @@ def test_the_verdict_names_the_resource_and_the_service(values, verdict, service
 def test_a_dependency_on_a_node_without_readings_is_unknown():
     shop = build_store()
     shop.add("cache", on="h2")
-    assert diagnose(shop, {}).verdict == "unknown"
+    assert describe(shop, {}).message.endswith("unknown, because h2 has not reported readings of shop/cache yet")
+
+
+@pytest.mark.parametrize(
+    ("usage", "pressure", "reason", "fix"),
+    [
+        pytest.param(50, UNKNOWN, "h1 cannot measure what shop/db waits for", "Enable pressure", id="no support"),
+        pytest.param(ABSENT, ABSENT, "h1 has not reported readings of shop/db yet", "Wait", id="a failover"),
+        pytest.param(UNKNOWN, UNKNOWN, "h1 has not reported readings of shop/db yet", "Wait", id="a first sample"),
+        pytest.param(50, ABSENT, "h1 has not reported readings of shop/db yet", "Wait", id="a restart of the agent"),
+    ],
+)
+def test_an_unknown_verdict_says_why_readings_are_missing(usage, pressure, reason, fix):
+    values = {(DB, metric): (pressure, pressure) for metric in PRESSURES}
+    description = describe(build_store(), values | {(DB, CPU): (usage, usage), (NODE, IO_PRESSURE): (15, 15)})
+    assert description.message == f"the bottleneck is unknown, because {reason}"
+    assert description.fix.startswith(fix)
+
+
+def test_the_fix_does_not_refer_to_the_doctor_that_prints_it():
+    fix = describe(build_store(), {}).fix
+    assert "doctor" not in fix
+    assert "--requests --slower-than 1s" in fix
 
 
 def test_a_project_without_depends_on_has_possible_dependencies():
@@ -189,6 +221,8 @@ def forget_earlier_readings(values):
     [
         pytest.param(BUSY_NEIGHBOR | {(NODE, CPU): (1500, 2000), (HOG, CPU): (0, 400)}, [HOG], id="the last free CPU"),
         pytest.param(BUSY_NEIGHBOR | {(NODE, CPU): (100, 2000), (HOG, CPU): (20, 250)}, [], id="a build on the host"),
+        pytest.param(BUSY_NEIGHBOR | {(NODE, CPU): (100, 8000), (HOG, CPU): (ABSENT, 700)}, [HOG], id="a large host"),
+        pytest.param(BUSY_NEIGHBOR | {(WEB, CPU): (50, 1200), (HOG, CPU): (ABSENT, 700)}, [HOG], id="a busier site"),
         pytest.param(SLOW_DISK | {(HOG, DISK_BYTES): (2e6, 2e6)}, [], id="steady disk traffic"),
         pytest.param(SLOW_DISK | {(HOG, DISK_BYTES): (2e6, 9e7)}, [HOG], id="new disk traffic"),
     ],
