@@ -71,7 +71,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.RegistryService/SetRegistryLogin": "FIELD_OR_ALL",
     "cloudless.rpc.v1.RegistryService/ListRegistryLogins": "FIELD_OR_ALL",
     "cloudless.rpc.v1.RegistryService/DeleteRegistryLogin": "FIELD_OR_ALL",
-    "cloudless.rpc.v1.SlowRouteService/DiagnoseSlowRoutes": "CHECKED_BY_HANDLER",
+    "cloudless.rpc.v1.SlowRouteService/DiagnoseSlowRoutes": "SLOW_ROUTES",
     "cloudless.rpc.v1.UsageService/ReadTaskUsage": "TASK_USAGE",
     "cloudless.rpc.v1.UsageService/ReadWorkloadHistory": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeService/ListVolumes": "FIELD_OR_ALL",

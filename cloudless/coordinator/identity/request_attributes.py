@@ -80,6 +80,11 @@ def _request_log(request: Any) -> RequestFacts:
     return NO_FACTS if request.all_namespaces else _single_namespace(request)
 
 
+def _slow_routes(request: Any) -> RequestFacts:
+    """Without a namespace, the handler selects the caller's namespaces."""
+    return _single_namespace(request) if request.namespace else NO_FACTS
+
+
 _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "FIELD_OR_DEFAULT": _single_namespace,
     "FIELD_OR_ALL": _optional_namespace,
@@ -90,6 +95,7 @@ _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "TASK_LOGS": _logs,
     "TASK_USAGE": _usage,
     "REQUEST_LOG": _request_log,
+    "SLOW_ROUTES": _slow_routes,
     "NODE_ID": _node,
     "COORDINATOR_ID": _member,
     "AGENT_SESSION": _session,
