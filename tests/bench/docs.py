@@ -107,7 +107,8 @@ def _capitalize(text: str) -> str:
 def _summarize_environment(result: Result) -> Iterator[str]:
     names = sorted({name for layout in SUMMARY for name in layout.sections})
     sections = {key: section for key, section in result["sections"].items() if section_name(key) in names}
-    versions = " and ".join(sorted({section["versions"]["cloudless"] for section in sections.values()}))
+    *earlier, newest = sorted({section["versions"]["cloudless"] for section in sections.values()})
+    versions = f"{', '.join(earlier)} and {newest}" if earlier else newest
     yield from ("## Test environment", "")
     by_machine = _group_by_machine(sections)
     for machine, keys in by_machine.items():
