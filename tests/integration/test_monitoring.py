@@ -33,6 +33,7 @@ from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 from tests.free_ports import free_ports
 from tests.integration.cluster import HOST, LocalCluster, manifest_of
 from tests.integration.cluster_spec import ClusterSpec, run_cluster
+from tests.integration.console.shop_site import deploy_service, visit
 from tests.integration.reusable import Reusable
 from tests.integration.trusted import CONTEXT
 from tests.prometheus_expressions import EMPTY, HOLDS_AT_FIRST, QUIET, dashboard_expressions, rules, selectors_of
@@ -71,7 +72,7 @@ class Watched:
 def run_watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
     require("prometheus")
     root = tmp_path_factory.mktemp("watched")
-    with run_cluster(ClusterSpec(agents=AGENTS, tls=True), root) as cluster:
+    with run_cluster(ClusterSpec(agents=AGENTS, tls=True, proxy=True), root) as cluster:
         give_work(cluster)
         (port,) = free_ports(1)
         prometheus = start_prometheus(cluster, root, port)
@@ -103,7 +104,8 @@ def disposable(reusable: Reusable[Watched]) -> Iterator[Watched]:
 
 
 def give_work(cluster: LocalCluster) -> None:
-    """Create a healthy, an unschedulable and a crashing workload, and request a workload that does not exist."""
+    """Create a site and a healthy, an unschedulable and a crashing workload, and request a missing workload."""
+    deploy_service(cluster, "web", "shop.test")
     cluster.apply(manifest_of("steady", replicas=3))
     cluster.apply(manifest_of("huge", resources={"requests": {"cpu": "64"}}))
     cluster.apply(manifest_of("broken", command=["false"]))
@@ -200,6 +202,7 @@ def test_every_expression_of_the_dashboards_returns_data(watched: Watched) -> No
     left = dashboard_expressions() - set(QUIET)
 
     def all_told() -> bool:
+        visit(watched.cluster, "shop.test", "/")
         for expression in sorted(left):
             if watched.query(expression):
                 left.discard(expression)

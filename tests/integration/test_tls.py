@@ -327,7 +327,7 @@ def test_only_the_task_that_names_a_secret_gets_it(cluster: LocalCluster, tmp_pa
     shown = must(run_cli(cluster, "workload", "get", "beside", "-o", "yaml"))
     assert find_in(shown.encode(), [WRITTEN]), "an admin sees it"
     known = {
-        "namespace": "default", "name": "beside", "workload": "beside", "id": "unknown",
+        "namespace": "default", "name": "beside", "workload": "beside", "id": "0123abcd",
         "task_id": other.desired.id, "node_id": other.desired.node_id,
         "manifest": manifest_of("beside", **spec_with(plant("another"))), "from_revision": applied.header.revision,
         "project": "default", "compose_file": "services: {beside: {image: x}}",
