@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from cloudless.adapters.host.durable_files import atomic_writer
+from cloudless.adapters.host.durable_files import atomic_writer, sync_directory
 from cloudless.agent.logs.archive import LogArchive
 from cloudless.agent.logs.archive_format import (
     SEGMENT_BYTES,
@@ -152,6 +152,8 @@ class RequestArchive:
         chunk = encode_chunk(LogChunk("stdout", block.lines or b"", 0, block.first_ms))
         content = encode_segment(0, chunk, level=_COMPRESSION_LEVEL)
         self.files.add_segment(_get_owner(block.namespace), block.segment, content, now_s)
+        # The checkpoint and the removal of an extended segment must not reach the disk before this segment.
+        sync_directory(self._get_path(block).parent)
 
     def _get_path(self, block: Block) -> Path:
         return self.files.get_path(_get_owner(block.namespace), block.segment)

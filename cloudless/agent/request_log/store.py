@@ -15,12 +15,12 @@ from loguru import logger
 
 from cloudless.agent.logs.archive_format import COPY_FAILED, LOW_DISK, ROTATED, Gap
 from cloudless.agent.request_log.archive import Catalog, Checkpoint, RequestArchive
-from cloudless.agent.request_log.blocks import HOST_CRASH, RATE_LIMIT, SEQUENCES_PER_MS, Block
+from cloudless.agent.request_log.blocks import RATE_LIMIT, SEQUENCES_PER_MS, Block
 from cloudless.agent.request_log.buffer import RequestBuffer
-from cloudless.agent.request_log.host_crash import BootMarker
+from cloudless.agent.request_log.host_crash import BootMarker, narrow_crash_gap
 from cloudless.agent.state.bounded_writes import CACHE_WAIT_S, CacheWriter
 from cloudless.core.network.proxy.served_routes import ServedRoute
-from cloudless.core.network.requests.request_batch import LogPosition, LostLines, RequestBatch
+from cloudless.core.network.requests.request_batch import LogPosition, RequestBatch
 from cloudless.core.network.requests.request_filter import get_namespace
 from cloudless.ports import Clock
 
@@ -65,7 +65,7 @@ class RequestStore:
         self._is_logging = is_logging
         self._marker = BootMarker(archive.files.directory, boot_id)
         self._needs_marker = is_enabled
-        self._crash: LostLines | None = None
+        self._crash_gap: Gap | None = None
         self._unlogged_since_s: dict[tuple[str, str], float] = {}
         self._buffer = RequestBuffer()
         self._catalog = Catalog({}, {})
@@ -88,9 +88,7 @@ class RequestStore:
         if self._position is None and self._catalog.last_sequence > self._clock.wall_ms() * SEQUENCES_PER_MS:
             # The clock has stepped back, so new requests would be mistaken for stored ones.
             self._buffer.sequence = self._catalog.last_sequence
-        if (started_ms := await self._call(self._marker.find_crashed_run_ms)) is not None:
-            since_ms = max(started_ms, self._position.time_ms if self._position else 0)
-            self._crash = LostLines(since_ms, max(since_ms, self._clock.wall_ms()))
+        self._crash_gap = await self._call(self._marker.find_crash_gap, self._position, self._clock.wall_ms())
 
     async def find_position(self) -> LogPosition | None:
         return self._position
@@ -117,18 +115,16 @@ class RequestStore:
         for lost in batch.lost:
             for namespace in self._list_namespaces():
                 self._buffer.add_gap(namespace, lost.since_ms, lost.until_ms, ROTATED)
-        if crash := self._crash:  # the loss starts after the last request that survived
-            survived_ms = [request.time_ms for request in batch.requests if request.time_ms < crash.until_ms]
-            self._crash = crash._replace(since_ms=max([crash.since_ms, *survived_ms]))
+        if self._crash_gap is not None:
+            self._crash_gap = narrow_crash_gap(self._crash_gap, batch.requests)
 
     def _list_namespaces(self) -> set[str]:
         return {get_namespace(served.owner) for served in self._list_routes()} | self._catalog.segments.keys()
 
     def _list_crash_gaps(self) -> list[tuple[str, Gap]]:
-        if self._crash is None:
+        if self._crash_gap is None:
             return []
-        gap = Gap(str(self._crash.since_ms), 0, 0, self._crash.since_ms, self._crash.until_ms, HOST_CRASH)
-        return [(namespace, gap) for namespace in sorted(self._list_namespaces())]
+        return [(namespace, self._crash_gap) for namespace in sorted(self._list_namespaces())]
 
     def take_snapshot(self) -> Snapshot:
         catalog = self._catalog
@@ -158,7 +154,7 @@ class RequestStore:
         """Write the buffer, and record that the agent has stopped in order."""
         self._needs_marker = False
         await self.flush()
-        if self._crash is None:
+        if self._crash_gap is None:
             with suppress(OSError):  # on a hung disk, the timeout is an OSError too
                 await asyncio.wait_for(self._call(self._marker.remove), CACHE_WAIT_S)
 
@@ -189,7 +185,7 @@ class RequestStore:
                 await self._call(self.archive.remove_routes, newly_unlogged)
             self._removed_routes = unlogged
             # The marker of a crashed boot stays until its gap is stored.
-            if self._needs_marker and self._crash is None and self._is_logging():
+            if self._needs_marker and self._crash_gap is None and self._is_logging():
                 self._needs_marker = False
                 await self._call(self._marker.write, self._clock.wall_ms())
         except OSError as error:
@@ -239,7 +235,7 @@ class RequestStore:
             for namespace, gap in crash_gaps:
                 await self._call(self.archive.add_gap, namespace, gap, self._clock.wall_ms() / 1000)
             self._catalog = await self._call(self.archive.read_catalog)
-            self._crash = None
+            self._crash_gap = None
         gaps = dict(self._buffer.gaps)
         for (namespace, _), gap in gaps.items():
             await self._call(self.archive.add_gap, namespace, gap, self._clock.wall_ms() / 1000)

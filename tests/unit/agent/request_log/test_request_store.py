@@ -202,6 +202,19 @@ async def test_a_crash_of_the_host_is_a_lasting_gap_after_the_last_surviving_req
     assert list((await node.read()).omissions) == [gap]
 
 
+async def test_the_gap_of_a_crash_includes_the_time_in_which_the_agent_restarted(node):
+    node.is_logging = True
+    await node.add([build_request(5000)])
+    await node.store.close()
+    node.offset_ms = 20_000
+    await node.start()
+    await node.settle()
+    node.boot_id, node.offset_ms = "second", 60_000
+    await node.start()
+    (gap,) = (await node.read()).omissions
+    assert (gap.reason, gap.first_ms - START_MS, gap.last_ms - START_MS) == ("crash", 5000, 60_000)
+
+
 async def test_a_crash_of_the_agent_and_an_orderly_reboot_are_no_gaps(node):
     node.is_logging = True
     await node.settle()
