@@ -9,7 +9,15 @@ HEAVY_LIBRARIES = "acme apprise boto3 botocore dns docker josepy libcloud opente
 """Libraries of features that a host may never use."""
 UNWANTED = {
     "coordinator": ["cloudless.agent"],
-    "agent": ["cloudless.coordinator", "aiohttp", "etcd3gw", "requests"],
+    "agent": [
+        "cloudless.coordinator",
+        "cloudless.core.manifest",
+        "cloudless.core.orchestration",
+        "cloudless.core.scheduling",
+        "aiohttp",
+        "etcd3gw",
+        "requests",
+    ],
 }
 
 

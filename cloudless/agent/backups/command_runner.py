@@ -24,9 +24,9 @@ from cloudless.agent.backups.process_command import run_in_sandbox
 from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.volumes import CLAIM_DATA, EMPTY_MODE
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.model import ContainerSettings, ImagePullPolicy, SecurityContext, TaskSpec, Volume
 from cloudless.core.tasks.environment import find_unknown_port
+from cloudless.core.volumes.mounts import list_mounts
 from cloudless.core.volumes.names import IMAGE_VOLUME, is_claim, parse_name
 from cloudless.errors import BackupError
 from cloudless.ports import StartRequest

@@ -6,9 +6,9 @@ from cloudless.agent.backups.dump_command import select_task
 from cloudless.agent.backups.presets import build_check_command
 from cloudless.agent.backups.task_scripts import run_script
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.backups.volumes.presets import Preset
 from cloudless.core.model import HeldVolume
+from cloudless.core.volumes.mounts import list_mounts
 
 
 async def find_preset_obstacle(runner: TaskRunner, volume: HeldVolume, workload: str, preset: Preset) -> str:

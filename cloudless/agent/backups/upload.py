@@ -17,7 +17,6 @@ from cloudless.agent.backups.in_place_upload import InPlaceBackup, InPlaceUpload
 from cloudless.agent.backups.operations import Connect, Progress
 from cloudless.agent.backups.presets import build_dump_command
 from cloudless.agent.tasks.probes import ProbeTarget
-from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import (
@@ -31,6 +30,7 @@ from cloudless.core.backups.volumes.snapshot_tags import (
     format_tags,
     require_complete,
 )
+from cloudless.core.volumes.mounts import list_mounts
 from cloudless.errors import BackupError, CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb

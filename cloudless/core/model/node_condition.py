@@ -29,6 +29,8 @@ ADDRESS_UPDATED = "address-updated"
 
 RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG, DISK_FAILED})
 """The conditions under which the agent cannot start, observe or stop containers in the usual way."""
+RUNTIME_GRACE_S = 30.0
+"""How long a node must report a runtime failure before its tasks are replaced. A Docker restart takes less time."""
 PRESSURES = frozenset({DISK_PRESSURE, INODE_PRESSURE, MEMORY_PRESSURE})
 LAST_RESORTS = frozenset({MEMORY_PRESSURE, TUNNEL_DOWN})
 """The conditions under which a node gets only the tasks that cannot run elsewhere."""

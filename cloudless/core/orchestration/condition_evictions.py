@@ -48,13 +48,12 @@ from cloudless.core.model.node_condition import (
     MEMORY_PRESSURE,
     PRESSURES,
     RUNTIME_FAILURES,
+    RUNTIME_GRACE_S,
     SHUTTING_DOWN,
 )
 from cloudless.core.orchestration.node_downtime import runtime_downtime_s
 from cloudless.core.state.cluster_view import Node, Task, View
 
-RUNTIME_GRACE_S = 30.0
-"""How long a node must report a runtime failure before its tasks are replaced. A Docker restart takes less time."""
 UNWRITABLE_GRACE_S = 15.0
 """The time in which the other nodes report a failure of shared storage."""
 _NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3"})

@@ -13,8 +13,8 @@ from enum import Enum
 
 from cloudless.core import feature_gates
 from cloudless.core.model import ExecutorKind, WorkloadRecord
-from cloudless.core.model.node_condition import RUNTIME_DOWN, SHUTTING_DOWN, find_shutdown
-from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S, is_run_once_job, is_widespread
+from cloudless.core.model.node_condition import RUNTIME_DOWN, RUNTIME_GRACE_S, SHUTTING_DOWN, find_shutdown
+from cloudless.core.orchestration.condition_evictions import is_run_once_job, is_widespread
 from cloudless.core.orchestration.status_summary import summarize_workload
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.standbys.failover import is_automatic

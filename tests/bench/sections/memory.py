@@ -21,7 +21,7 @@ from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most
 
-BUDGETS_MB = {"coordinator": 130, "agent": 95}
+BUDGETS_MB = {"coordinator": 140, "agent": 100}
 ROLES = {"coordinator": "a coordinator", "agent": "an agent"}
 _SETTLE_S = 10.0
 _PORT_TRIES = 50

@@ -12,7 +12,7 @@ from cloudless.agent.backups.dump_command import run_dump, select_task
 from cloudless.agent.backups.presets import build_script_command
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.backups.volumes.commands import list_mounts
+from cloudless.core.volumes.mounts import list_mounts
 from cloudless.errors import BackupError, CloudlessError
 
 READ_TIMEOUT_S = 30.0

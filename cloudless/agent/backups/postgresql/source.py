@@ -13,8 +13,8 @@ from cloudless.agent.backups.presets import build_script_command
 from cloudless.agent.backups.task_scripts import run_script
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.backups.wal.segments import SEGMENT_NAME
+from cloudless.core.volumes.mounts import list_mounts
 from cloudless.errors import BackupError, Denied
 from cloudless.rpc.v1 import agent_wal_pb2 as pb
 

@@ -11,8 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.model import ExecutorKind, Instance, NodeCondition, TaskState
-from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN, RUNTIME_FAILURES
-from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
+from cloudless.core.model.node_condition import DISK_FAILED, POOL_BROKEN, RUNTIME_FAILURES, RUNTIME_GRACE_S
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.state_machine_types import Event, Exited, LocalTask, StatusMessageChanged
 from cloudless.ports import Clock

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.identity.privileges import find_privileges, is_privileged
-from cloudless.core.model import BackupPolicy, TaskSpec, TaskState, Volume, VolumeSnapshot, WorkloadRecord
+from cloudless.core.model import BackupPolicy, TaskSpec, TaskState, VolumeSnapshot, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import parse_name
@@ -51,15 +51,6 @@ def _build_reference(image: str, digest: str) -> str:
     if not digest or "@" in image:
         return image
     return f"{image}@{digest}" if ":" in digest else f"{image}@sha256:{digest}"
-
-
-def list_mounts(spec: TaskSpec, volume_name: str) -> list[Volume]:
-    name = parse_name(volume_name)
-    return [
-        mount
-        for mount in spec.volumes
-        if mount.persistent and (mount.claim == volume_name if name is None else mount.name == name.volume)
-    ]
 
 
 def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadRecord) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from cloudless.core.backups.volumes import catalog, placement
 from cloudless.core.backups.volumes.base_backups import list_streams
-from cloudless.core.backups.volumes.commands import list_mounts
 from cloudless.core.backups.volumes.methods import is_captured_alone
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.model import BackupRepository, ExecutorKind, TaskState, VolumeRecord
@@ -12,6 +11,7 @@ from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.database_server_identity import starts_database_server
+from cloudless.core.volumes.mounts import list_mounts
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using

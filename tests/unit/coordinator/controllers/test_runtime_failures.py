@@ -10,8 +10,7 @@ from cloudless.coordinator.controllers.workload_scheduler import WorkloadSchedul
 from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import NodeCondition, Placement, Severity, SpreadTopology
-from cloudless.core.model.node_condition import DISK_PRESSURE, RUNTIME_DOWN, RUNTIME_HUNG
-from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
+from cloudless.core.model.node_condition import DISK_PRESSURE, RUNTIME_DOWN, RUNTIME_GRACE_S, RUNTIME_HUNG
 from cloudless.core.state import Transition
 from tests.harness.builders import DOCKER, build_node, build_workload
 from tests.harness.virtual_time import eventually, running, virtually

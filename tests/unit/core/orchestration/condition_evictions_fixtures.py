@@ -15,11 +15,11 @@ from cloudless.core.model import (
 )
 from cloudless.core.model.node_condition import (
     RUNTIME_DOWN,
+    RUNTIME_GRACE_S,
     RUNTIME_HUNG,
 )
 from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.orchestration import plan_workload
-from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
 from cloudless.core.orchestration.node_downtime import runtime_key
 from tests.harness.builders import DOCKER, build_workload
 from tests.unit.core.orchestration.rollouts import CAPACITY, REF, Stage

@@ -23,12 +23,12 @@ from cloudless.core.model.node_condition import (
     MEMORY_PRESSURE,
     PROXY_DOWN,
     RUNTIME_DOWN,
+    RUNTIME_GRACE_S,
     RUNTIME_HUNG,
     SHUTTING_DOWN,
 )
 from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.orchestration import explain_workload, summarize_workload, task_display_state
-from cloudless.core.orchestration.condition_evictions import RUNTIME_GRACE_S
 from cloudless.core.orchestration.node_downtime import describe_downtime, runtime_key
 from cloudless.core.orchestration.task_restart_and_stop import restart
 from cloudless.errors import Conflict
