@@ -25,9 +25,9 @@ from cloudless.core.network.requests.route_counts import RouteCounts
 from cloudless.core.network.route_health.traffic import Responses
 from cloudless.core.tasks.resource_usage import UNKNOWN
 
-CHUNKS_PER_BATCH = 16
-"""One megabyte of the log."""
-BATCHES_PER_POLL_MAX = 50
+CHUNKS_PER_BATCH = 2
+"""The objects of a batch need three times the size of its lines, and Python rarely returns their memory."""
+BATCHES_PER_POLL_MAX = 400
 """Enough for three full files, which is the most that a poll can find."""
 FORMER_ROUTES_MAX = 256
 """The number of removed routes whose last requests are still recognized."""

@@ -15,7 +15,7 @@ from cloudless.core.network.proxy.request_log import get_route_id, get_route_nam
 from cloudless.core.network.proxy.served_routes import ServedRoute, list_upstreams
 from cloudless.core.network.route_health.detector import RouteDetector
 from cloudless.core.network.route_health.outage import Outage
-from cloudless.core.network.route_health.traffic import Responses
+from cloudless.core.network.route_health.traffic import Responses, collect_responses
 from cloudless.core.network.service_map import MappedTask, ServiceMap
 from cloudless.errors import HostNotReady
 from cloudless.ports import Clock
@@ -41,7 +41,7 @@ class RouteWatcher:
 
     def add_responses(self, responses: Mapping[str, Responses]) -> None:
         for route_id in responses.keys() & self._detectors.keys():
-            self._responses[route_id].update(responses[route_id])
+            collect_responses(self._responses[route_id], responses[route_id])
 
     def add_held_requests(self, routes: Sequence[ServedRoute], held: Counter[tuple[str, str]]) -> None:
         """Caddy logs a held request only when it ends, which would delay the detection of an outage.

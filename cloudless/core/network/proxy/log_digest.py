@@ -28,8 +28,6 @@ from cloudless.core.network.requests.request_batch import LogPosition, LostLines
 from cloudless.core.network.requests.request_filter import get_namespace
 from cloudless.core.network.requests.route_counts import RouteCounts
 
-PAGES_MAX = 2000
-"""The number of distinct pages and statuses that are kept for a route. The first ones serve as a sample."""
 LINES_PER_S_MAX = 500
 """The limit for a workload's ordinary requests. Its failed and slow requests have a separate limit of the same size."""
 NAMESPACE_LINES_PER_S_MAX = 2 * LINES_PER_S_MAX
@@ -102,9 +100,7 @@ class LogDigest:
 
     def _count(self, route_id: str, entry: Json, outcome: Outcome) -> None:
         self.counts[route_id].record(outcome.status, outcome.response_ms)
-        responses, key = self.responses[route_id], (str(entry.get("page", "")), entry["status"])
-        if len(responses) < PAGES_MAX or key in responses:
-            responses[key] += 1
+        self.responses[route_id][str(entry.get("page", "")), entry["status"]] += 1
 
     def _keep(self, served: ServedRoute, entry: Json, outcome: Outcome) -> None:
         is_slow = outcome.duration_ms >= SLOW_MS and not is_stream(entry)

@@ -30,8 +30,17 @@ WINDOW_REQUESTS_MIN = 10
 """On a quiet route, the window grows until it has this many requests or reaches `WINDOW_MAX_S`."""
 WINDOW_MAX_S = 600.0
 SAMPLES_MAX = 24
+PAGES_MAX = 2000
+"""The distinct pages and statuses that are kept for a route between two updates. The first ones serve as a sample."""
 WORKING_PAGES_MAX = 256
 FAILING_PAGES_MAX = 32
+
+
+def collect_responses(collected: Counter[tuple[str, int]], responses: Responses) -> None:
+    """Add responses to `collected`, without exceeding `PAGES_MAX`."""
+    for key, count in responses.items():
+        if len(collected) < PAGES_MAX or key in collected:
+            collected[key] += count
 
 
 def is_failure(status: int) -> bool:
