@@ -28,20 +28,20 @@ class BootMarker:
     def find_crash_gap(self, position: LogPosition | None, now_ms: int) -> Gap | None:
         """Return the gap of a boot that has crashed, or None. `position` is that of the last stored request."""
         try:
-            started_text, _, boot_id = self._path.read_text(encoding="ascii").partition(" ")
-            started_ms = int(started_text)
+            booted_text, _, boot_id = self._path.read_text(encoding="ascii").partition(" ")
+            booted_ms = int(booted_text)
         except (OSError, ValueError):
             return None
         if boot_id == self._boot_id:
             return None
         # The proxy also logs while the agent restarts, so the loss can start before the marker was written.
-        first_ms = position.time_ms if position else started_ms
+        first_ms = position.time_ms if position else booted_ms
         return _build_gap(first_ms, max(first_ms, now_ms))
 
-    def write(self, now_ms: int) -> None:
+    def write(self, booted_ms: int) -> None:
         self._path.parent.mkdir(mode=0o700, exist_ok=True)
         with atomic_writer(self._path) as file:
-            file.write(f"{now_ms} {self._boot_id}".encode())
+            file.write(f"{booted_ms} {self._boot_id}".encode())
 
     def remove(self) -> None:
         self._path.unlink(missing_ok=True)

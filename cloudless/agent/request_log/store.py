@@ -187,7 +187,8 @@ class RequestStore:
             # The marker of a crashed boot stays until its gap is stored.
             if self._needs_marker and self._crash_gap is None and self._is_logging():
                 self._needs_marker = False
-                await self._call(self._marker.write, self._clock.wall_ms())
+                booted_ms = self._clock.wall_ms() - round(self._clock.monotonic_s() * 1000)
+                await self._call(self._marker.write, booted_ms)
         except OSError as error:
             self._warn(error)
 

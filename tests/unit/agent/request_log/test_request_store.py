@@ -215,6 +215,15 @@ async def test_the_gap_of_a_crash_includes_the_time_in_which_the_agent_restarted
     assert (gap.reason, gap.first_ms - START_MS, gap.last_ms - START_MS) == ("crash", 5000, 60_000)
 
 
+async def test_the_gap_of_a_crash_starts_at_the_boot_if_no_request_was_stored(node):
+    node.is_logging, node.offset_ms = True, 20_000
+    await node.settle()
+    node.boot_id, node.offset_ms = "second", 60_000
+    await node.start()
+    (gap,) = (await node.read()).omissions
+    assert gap.first_ms == START_MS
+
+
 async def test_a_crash_of_the_agent_and_an_orderly_reboot_are_no_gaps(node):
     node.is_logging = True
     await node.settle()
