@@ -30,7 +30,7 @@ WINDOW_REQUESTS_MIN = 10
 """On a quiet route, the window grows until it has this many requests or reaches `WINDOW_MAX_S`."""
 WINDOW_MAX_S = 600.0
 SAMPLES_MAX = 24
-PAGES_MAX = 2000
+PAGES_MAX = 500
 """The distinct pages and statuses that are kept for a route between two updates. The first ones serve as a sample."""
 WORKING_PAGES_MAX = 256
 FAILING_PAGES_MAX = 32
