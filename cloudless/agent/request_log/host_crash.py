@@ -26,7 +26,7 @@ class BootMarker:
         self._boot_id = boot_id
 
     def find_crash_gap(self, position: LogPosition | None, now_ms: int) -> Gap | None:
-        """Return the gap of a boot that has crashed, or None. `position` is that of the last stored request."""
+        """Return the gap of a boot that has crashed, or None. `position` refers to the last stored request."""
         try:
             booted_text, _, boot_id = self._path.read_text(encoding="ascii").partition(" ")
             booted_ms = int(booted_text)
