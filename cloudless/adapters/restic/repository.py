@@ -10,7 +10,7 @@ import json
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -28,6 +28,7 @@ from cloudless.adapters.restic.failures import (
 )
 from cloudless.adapters.restic.output import JsonOutput, OnProgress, SnapshotListing, build_snapshot
 from cloudless.adapters.restic.process import Command, Outcome, run_restic
+from cloudless.adapters.restic.query_slots import get_query_slots
 from cloudless.adapters.restic.source_races import SourceRaces
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
@@ -300,8 +301,10 @@ class Repository:
         return outcome
 
     async def _run_with_any_password(self, command: Command) -> Outcome:
+        is_query = command.arguments[0] in _QUERIES
         for password in (self._access.password, *self._fallback_passwords):
-            outcome = await run_restic(replace(self._access, password=password), command)
+            async with get_query_slots(self._access.location) if is_query else nullcontext():
+                outcome = await run_restic(replace(self._access, password=password), command)
             if outcome.exit_code != _WRONG_PASSWORD_EXIT_CODE:
                 break
         return outcome

@@ -13,11 +13,12 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.methods.method_selection import list_volumes_in_scope
+from cloudless.core.backups.recovery.project_changes import defer_state
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.hourly import apply_hourly, has_btrfs_snapshots
 from cloudless.core.backups.volumes.requests import require_not_paused
 from cloudless.core.identity.privileges import get_namespace_settings
-from cloudless.core.model import BackupPolicy
+from cloudless.core.model import BackupPolicy, NamespaceRecord
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.protection import standby_plan
 from cloudless.core.protection.databases import apply_wal_settings, plan_databases
@@ -71,6 +72,7 @@ class ProjectProtectionHandlers:
         settings = get_namespace_settings(view, namespace)
         response.is_first_run, response.wal_window_s = not settings.protected_at_ms, settings.wal_window_s
         response.supports_wal = has_reached(feature_level_of(view), feature_gates.WAL_STREAMING)
+        response.supports_steps = has_reached(feature_level_of(view), feature_gates.PROTECTION_STEPS)
         profiles = await fetch_profiles(
             view, self._dialer, list_volumes_in_scope(view, namespace, ""), PROFILE_TIMEOUT_S
         )
@@ -107,12 +109,22 @@ class ProjectProtectionHandlers:
             obstacle = "new standbys are turned off until you pass --standbys, and any existing standbys are kept"
         excluded = standby_plan.merge_exclusions(view, namespace, existing.excluded_volumes, request.exclude)
         settings = None if obstacle else standby_plan.INHERITED_SETTINGS
-        record = replace(existing, protected_at_ms=now_ms, volume_protection=settings, excluded_volumes=excluded)
-        key, reason = keys.namespace(namespace), f"protect project {namespace} with{'out' * bool(obstacle)} standbys"
-        puts = (PutRecord(key, record), self._access.event("ProjectProtected", f"namespace/{namespace}", reason))
-        change = Change(puts=puts, preconditions=(record_unchanged(view, key),), reason=reason)
+        record = replace(existing, volume_protection=settings, excluded_volumes=excluded)
+        change = self._plan_change(view, record, now_ms, has_more_steps=request.has_more_steps)
         standbys = {"obstacle": obstacle} if obstacle else _describe_standbys(view, namespace, excluded)
         return WriteDecision(change, _describe_backups(view, namespace, _list_replicated(standbys)) | standbys)
+
+    def _plan_change(self, view: View, record: NamespaceRecord, now_ms: int, *, has_more_steps: bool) -> Change:
+        key = keys.namespace(record.name)
+        preconditions = (record_unchanged(view, key),)
+        if has_more_steps:
+            require_level(view, "the steps of a first protection", feature_gates.PROTECTION_STEPS)
+            put = PutRecord(key, defer_state(view, record, now_ms))
+            return Change(puts=(put,), preconditions=preconditions, reason=f"start to protect project {record.name}")
+        reason = f"protect project {record.name} with{'out' * (record.volume_protection is None)} standbys"
+        put = PutRecord(key, replace(record, protected_at_ms=now_ms, state_deferred_until_ms=0))
+        event = self._access.event("ProjectProtected", f"namespace/{record.name}", reason)
+        return Change(puts=(put, event), preconditions=preconditions, reason=reason)
 
     def _count_voters(self) -> int:
         if not (count := sum(not member.learner for member in self._members.views())):

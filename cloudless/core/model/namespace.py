@@ -33,3 +33,5 @@ class NamespaceRecord(Record):
     wal_volumes: tuple[str, ...] = ()
     """The PostgreSQL volumes whose write-ahead log is archived for `wal_window_s`."""
     wal_window_s: float = 0.0
+    state_deferred_until_ms: int = 0
+    """Until this time, the first `protect` is expected to end with one upload of the cluster state."""

@@ -4715,6 +4715,7 @@ class NamespaceRecord(_message.Message):
     STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
     WAL_VOLUMES_FIELD_NUMBER: _builtins.int
     WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
+    STATE_DEFERRED_UNTIL_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     privileged: _builtins.bool
     """Whether users who are restricted to this namespace may request root, host paths and other privileges."""
@@ -4726,6 +4727,8 @@ class NamespaceRecord(_message.Message):
     standbys_declined: _builtins.bool
     """Set by `protect --no-standbys`, and cleared by `protect --standbys`. Since 0.12."""
     wal_window_s: _builtins.float
+    state_deferred_until_ms: _builtins.int
+    """Until this time, the namespace's backups cause no upload of the cluster state. Since 0.14."""
     @_builtins.property
     def volume_protection(self) -> Global___VolumeProtection:
         """The standby settings that the volumes of the namespace inherit."""
@@ -4751,10 +4754,11 @@ class NamespaceRecord(_message.Message):
         standbys_declined: _builtins.bool = ...,
         wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
         wal_window_s: _builtins.float = ...,
+        state_deferred_until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume_protection", b"volume_protection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "state_deferred_until_ms", b"state_deferred_until_ms", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

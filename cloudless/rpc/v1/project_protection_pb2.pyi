@@ -31,6 +31,7 @@ class ProtectProjectRequest(_message.Message):
     STANDBYS_DECLINED_FIELD_NUMBER: _builtins.int
     WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
     WAL_VOLUMES_FIELD_NUMBER: _builtins.int
+    HAS_MORE_STEPS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     no_standbys: _builtins.bool
     """Add no standbys until the next request. Existing standbys are kept."""
@@ -39,6 +40,10 @@ class ProtectProjectRequest(_message.Message):
     """Like `no_standbys`, but it also applies to later requests, until one sets it to false."""
     wal_window_s: _builtins.float
     """Archive the write-ahead log of `wal_volumes` for this time. 0 turns that off. Default: unchanged. Since 0.13."""
+    has_more_steps: _builtins.bool
+    """The project does not count as protected yet. If it has no backups, the upload of the cluster state waits for a
+    request without this flag, or for five minutes. Since 0.14.
+    """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -58,10 +63,11 @@ class ProtectProjectRequest(_message.Message):
         standbys_declined: _builtins.bool | None = ...,
         wal_window_s: _builtins.float | None = ...,
         wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        has_more_steps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "_wal_window_s", b"_wal_window_s", "options", b"options", "standbys_declined", b"standbys_declined", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "_wal_window_s", b"_wal_window_s", "dry_run", b"dry_run", "exclude", b"exclude", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options", "standbys_declined", b"standbys_declined", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined", "_wal_window_s", b"_wal_window_s", "dry_run", b"dry_run", "exclude", b"exclude", "has_more_steps", b"has_more_steps", "namespace", b"namespace", "no_standbys", b"no_standbys", "options", b"options", "standbys_declined", b"standbys_declined", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__standbys_declined: _TypeAlias = _typing.Literal["standbys_declined"]  # noqa: Y015
     _WhichOneofArgType__standbys_declined: _TypeAlias = _typing.Literal["_standbys_declined", b"_standbys_declined"]  # noqa: Y015
@@ -114,6 +120,7 @@ class ProtectProjectResponse(_message.Message):
     IS_FIRST_RUN_FIELD_NUMBER: _builtins.int
     HOURLY_FIELD_NUMBER: _builtins.int
     SUPPORTS_WAL_FIELD_NUMBER: _builtins.int
+    SUPPORTS_STEPS_FIELD_NUMBER: _builtins.int
     obstacle: _builtins.str
     """Why no volume gets a standby. If this is empty, later volumes inherit the protection."""
     target: _builtins.str
@@ -134,6 +141,8 @@ class ProtectProjectResponse(_message.Message):
     """The project has no backup settings yet, and `backup_schedules` assumes `BackupPolicy.hourly`."""
     supports_wal: _builtins.bool
     """The cluster's feature level allows `ProtectProjectRequest.wal_window_s`."""
+    supports_steps: _builtins.bool
+    """The cluster's feature level allows `ProtectProjectRequest.has_more_steps`."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -169,10 +178,11 @@ class ProtectProjectResponse(_message.Message):
         is_first_run: _builtins.bool = ...,
         hourly: _builtins.bool = ...,
         supports_wal: _builtins.bool = ...,
+        supports_steps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_schedules", b"backup_schedules", "backup_volumes", b"backup_volumes", "databases", b"databases", "downtime_s", b"downtime_s", "header", b"header", "hourly", b"hourly", "interval_s", b"interval_s", "is_first_run", b"is_first_run", "max_loss_s", b"max_loss_s", "obstacle", b"obstacle", "recovery_key_saved", b"recovery_key_saved", "standbys", b"standbys", "stop_after_s", b"stop_after_s", "supports_wal", b"supports_wal", "target", b"target", "wal_window_s", b"wal_window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_schedules", b"backup_schedules", "backup_volumes", b"backup_volumes", "databases", b"databases", "downtime_s", b"downtime_s", "header", b"header", "hourly", b"hourly", "interval_s", b"interval_s", "is_first_run", b"is_first_run", "max_loss_s", b"max_loss_s", "obstacle", b"obstacle", "recovery_key_saved", b"recovery_key_saved", "standbys", b"standbys", "stop_after_s", b"stop_after_s", "supports_steps", b"supports_steps", "supports_wal", b"supports_wal", "target", b"target", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -95,7 +95,8 @@ def _select_wal_window_s(
 ) -> float | None:
     """Streaming changes a database, so a project that is already protected gets it only on request."""
     if requested_s is None:
-        return DEFAULT_WAL_WINDOW_S if proposal.is_first_run and proposal.databases else None
+        window_s = proposal.wal_window_s or DEFAULT_WAL_WINDOW_S  # An interrupted first run may have stored one.
+        return window_s if proposal.is_first_run and proposal.databases else None
     if requested_s and not proposal.supports_wal:
         raise Conflict("--pitr requires version 0.13", hint="run `cloudless upgrade`")
     if requested_s and not proposal.databases:

@@ -42,7 +42,11 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
 def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     namespace, standbys = plan.namespace, [other for other in plan.proposal.standbys if other.action != "skip"]
     is_streamed = any(database.is_streamed for database in plan.proposal.databases)
-    if plan.exclude or plan.proposal.obstacle:
+    is_first = plan.proposal.is_first_run and plan.proposal.supports_steps
+    if is_first:
+        # A database whose volume is about to move starts streaming afterward, so that it needs only one stream.
+        _store_settings(client, plan, no_standbys=True, has_more_steps=True, with_wal=not _list_wal_stages(plan))
+    elif plan.exclude or plan.proposal.obstacle:
         # Otherwise, an earlier setting would convert volumes after their backup.
         _store_settings(client, plan, no_standbys=True)
     elif is_streamed and plan.wal_window_s == 0:
@@ -53,24 +57,41 @@ def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     verified = _back_up_volumes(client, plan, timeout_s)
     unready = check_protection(client, namespace, skip_hosts=True).unready_workloads
     for stage in sorted({standby.stage for standby in standbys}):
-        _convert_groups(client, namespace, [other for other in standbys if other.stage == stage], verified, timeout_s)
+        groups = [other for other in standbys if other.stage == stage]
+        for group in (other for other in groups if other.action == "protect"):
+            _protect_group(client, namespace, group.volumes[0], verified)
+        if is_first and stage == max(_list_wal_stages(plan), default=None):
+            _store_settings(client, plan, no_standbys=True, has_more_steps=True)
+        _wait_for_standbys(client, namespace, groups, timeout_s)
         later = [name for other in standbys if other.stage > stage for name in other.restarted_workloads]
         _wait_for_services(client, namespace, [*unready, *later], min(timeout_s, RESTART_TIMEOUT_S))
+    has_streams = bool(plan.wal_volumes) or is_streamed
+    if has_streams and is_first:
+        _wait_for_streams(client, plan, timeout_s)
     # This request triggers the upload, so the stored state contains no unfinished conversion.
     _store_settings(client, plan, no_standbys=bool(plan.proposal.obstacle))
-    if plan.wal_volumes or is_streamed:
+    if has_streams and not is_first:
         _wait_for_streams(client, plan, timeout_s)
     _wait_for_upload(client, plan, timeout_s)
 
 
-def _store_settings(client: Client, plan: ProjectPlan, *, no_standbys: bool) -> None:
+def _list_wal_stages(plan: ProjectPlan) -> list[int]:
+    """Return the stages in which the databases that are to be streamed get their standbys."""
+    planned = (standby for standby in plan.proposal.standbys if standby.action == "protect")
+    return [standby.stage for standby in planned if set(standby.volumes).intersection(plan.wal_volumes)]
+
+
+def _store_settings(
+    client: Client, plan: ProjectPlan, *, no_standbys: bool, has_more_steps: bool = False, with_wal: bool = True
+) -> None:
     request = ProtectProjectRequest(
         namespace=plan.namespace,
         exclude=plan.exclude,
         no_standbys=no_standbys,
         standbys_declined=plan.standbys_declined,
-        wal_window_s=plan.wal_window_s,
+        wal_window_s=plan.wal_window_s if with_wal else None,
         wal_volumes=plan.wal_volumes,
+        has_more_steps=has_more_steps,
     )
     client.call(rpc.PROTECT_PROJECT, request)
 
@@ -105,11 +126,7 @@ def _repeat_backup(client: Client, namespace: str, name: str, timeout_s: float) 
             return
 
 
-def _convert_groups(
-    client: Client, namespace: str, standbys: Sequence[PlannedStandby], verified: Collection[str], timeout_s: float
-) -> None:
-    for standby in (other for other in standbys if other.action == "protect"):
-        _protect_group(client, namespace, standby.volumes[0], verified)
+def _wait_for_standbys(client: Client, namespace: str, standbys: Sequence[PlannedStandby], timeout_s: float) -> None:
     for standby in standbys:
         with report_step(f"standby of volume {', '.join(standby.volumes)}"):
             wait_protected(client, namespace, standby.volumes[0], timeout_s)

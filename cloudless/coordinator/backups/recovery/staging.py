@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import shutil
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from cloudless.rpc.v1 import artifact_pb2 as pb
 
 ReadArtifact = Callable[[str, pb.SendArtifactRequest], AsyncGenerator[bytes, None]]
 """Downloads the index or the blobs of an artifact from the given node."""
+_PARTIAL_FILE = "partial"
 
 
 @asynccontextmanager
@@ -43,7 +44,10 @@ async def staging_directory(path: Path) -> AsyncIterator[Path]:
 
 
 async def stage_artifact(read: ReadArtifact, node_id: str, ref: pb.ArtifactRef, directory: Path) -> int:
-    """Copy an artifact from a node into `directory` and verify all hashes. Return the number of files."""
+    """Copy an artifact from a node into `directory` and verify all hashes. Return the number of files.
+
+    If `directory` contains another artifact, the shared files are kept and the others are deleted.
+    """
     index = bytearray()
     async with aclosing(read(node_id, pb.SendArtifactRequest(artifact=ref))) as chunks:
         async for chunk in chunks:
@@ -53,13 +57,24 @@ async def stage_artifact(read: ReadArtifact, node_id: str, ref: pb.ArtifactRef, 
         raise Unavailable(f"node {node_id} sent a damaged file index")
     await asyncio.to_thread((directory / INDEX_FILE).write_bytes, index)
     blobs = await asyncio.to_thread(read_blob_list, directory)
-    request = pb.SendArtifactRequest(artifact=ref, blobs=pb.BlobList(positions=range(len(blobs))))
+    kept = await asyncio.to_thread(keep_only, directory, {INDEX_FILE, *(blob.sha256 for blob in blobs)})
+    missing = {position: blob for position, blob in enumerate(blobs) if blob.sha256 not in kept}
+    request = pb.SendArtifactRequest(artifact=ref, blobs=pb.BlobList(positions=missing))
     async with aclosing(read(node_id, request)) as chunks:
         buffer = bytearray()
-        for blob in blobs:
-            if await _write_blob(directory / blob.sha256, blob.size_bytes, buffer, chunks) != blob.sha256:
+        for blob in missing.values():
+            if await _write_blob(directory / _PARTIAL_FILE, blob.size_bytes, buffer, chunks) != blob.sha256:
                 raise Unavailable(f"node {node_id} sent an incomplete or damaged file")
+            await asyncio.to_thread((directory / _PARTIAL_FILE).rename, directory / blob.sha256)
     return len(blobs) + 1
+
+
+def keep_only(directory: Path, names: Collection[str]) -> set[str]:
+    """Delete all other files, and return the names that remain. A missing directory counts as empty."""
+    existing = {path.name for path in directory.glob("*")}
+    for name in existing.difference(names):
+        (directory / name).unlink()
+    return existing.intersection(names)
 
 
 async def _write_blob(path: Path, remaining_bytes: int, buffer: bytearray, chunks: AsyncIterator[bytes]) -> str:

@@ -23,12 +23,14 @@ from cloudless.coordinator.backups.recovery.state_uploader import StateUploader
 from cloudless.coordinator.backups.recovery.target_maintenance import maintain_target
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
+from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
 from cloudless.core.backups.recovery import state_backups as schedule
 from cloudless.core.backups.recovery.state_checks import record_check, record_failed_check
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.checks import ALL_DATA, select_subset
+from cloudless.core.keys import Kind
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import record_unchanged
@@ -42,6 +44,8 @@ ERROR_LENGTH_MAX = 1_000
 MAINTENANCE_DELAY_S = 30.0
 """How long a term must last before maintenance starts. Otherwise, frequent elections would let it block all uploads."""
 WRITE_ATTEMPTS = 12
+_URGENT_KINDS = frozenset({Kind.BACKUP_TARGET, Kind.NAMESPACE})
+"""`cloudless protect` waits for the uploads that these records cause."""
 
 
 @dataclass(slots=True)
@@ -53,6 +57,12 @@ class _Uploads:
     finished: int = 0
     error: CloudlessError | None = None
     artifacts: asyncio.Task[None] | None = None
+    stored_keys: set[str] = field(default_factory=set)
+    """The artifacts that were stored during the latest upload of the state, which may have listed them as missing."""
+
+    @property
+    def is_uploading_artifacts(self) -> bool:
+        return self.artifacts is not None and not self.artifacts.done()
 
 
 class StateBackups:
@@ -72,15 +82,20 @@ class StateBackups:
     async def run(self, term: int, committer: Committer) -> None:
         view, maintain_from_s = self._replica.machine, self._clock.monotonic_s() + MAINTENANCE_DELAY_S
         running: dict[str, asyncio.Task[None]] = {}
+
+        async def reconcile() -> float:
+            for name in [name for name, task in running.items() if task.done()]:
+                del running[name]
+            for target in () if catalog.is_paused(view) else catalog.list_targets(view):
+                if target.name not in running:
+                    work = self._run_due(target, self._clock.monotonic_s() >= maintain_from_s)
+                    running[target.name] = group.create_task(work, name="state-backup")
+            await self._delete_unused_statuses(committer)
+            return POLL_PERIOD_S
+
         async with asyncio.TaskGroup() as group:
-            while True:
-                running = {name: task for name, task in running.items() if not task.done()}
-                for target in () if catalog.is_paused(view) else catalog.list_targets(view):
-                    if target.name not in running:
-                        work = self._run_due(target, self._clock.monotonic_s() >= maintain_from_s)
-                        running[target.name] = group.create_task(work, name="state-backup")
-                await self._delete_unused_statuses(committer)
-                await self._clock.sleep(POLL_PERIOD_S)
+            runner = JobRunner(self._replica, committer, self._clock)
+            await runner.run(reconcile, lambda applied: applied.kinds & _URGENT_KINDS)
 
     async def save(self, target_name: str) -> None:
         """Return once the target has a cluster state that is newer than this call. Raises BackupError or NotFound."""
@@ -108,25 +123,26 @@ class StateBackups:
     async def _run_due(self, target: BackupTargetRecord, may_maintain: bool) -> None:
         view, uploads = self._replica.machine, self._uploads[target.name]
         status, now_ms = schedule.get_status(view, target), self._clock.wall_ms()
+        self._start_artifacts(target)
+        has_artifacts = uploads.is_uploading_artifacts or schedule.is_uploading_artifacts(status)
         if uploads.lock.locked():
             return
         if schedule.is_backup_due(view, status, now_ms):
             with suppress(BackupError, NotFound):  # the status has the error
                 await self.save(target.name)
-        elif uploads.artifacts is not None and not uploads.artifacts.done():
-            return
-        elif schedule.are_artifacts_due(status, now_ms):
-            uploads.artifacts = self._start(self._complete_state(target, status.missing_artifacts))
-            return
-        elif (
-            may_maintain and schedule.is_maintenance_due(status, now_ms) and not schedule.is_uploading_artifacts(status)
-        ):
+                self._start_artifacts(target)
+        elif may_maintain and schedule.is_maintenance_due(status, now_ms) and not has_artifacts:
             async with uploads.lock:
                 await self._maintain(target)
         else:
             return
         if schedule.get_status(view, target) == status:
             await self._clock.sleep(UNRECORDED_DELAY_S)
+
+    def _start_artifacts(self, target: BackupTargetRecord) -> None:
+        status, uploads = schedule.get_status(self._replica.machine, target), self._uploads[target.name]
+        if not uploads.is_uploading_artifacts and schedule.are_artifacts_due(status, self._clock.wall_ms()):
+            uploads.artifacts = self._start(self._complete_state(target, status.missing_artifacts))
 
     async def _share_upload(self, target: BackupTargetRecord, started_before: int) -> None:
         uploads = self._uploads[target.name]
@@ -138,15 +154,23 @@ class StateBackups:
 
     async def _upload_state(self, target: BackupTargetRecord) -> CloudlessError | None:
         """Record any failure in the target's status, but return it only if the state was not stored."""
-        volumes_hash = schedule.hash_volumes(self._replica.machine)
+        volumes_hash, started_s = schedule.hash_volumes(self._replica.machine), self._clock.monotonic_s()
+        stored_keys = self._uploads[target.name].stored_keys
+        stored_keys.clear()
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
                 state, missing = await self._uploader.upload_state(target, work_dir)
         except CloudlessError as error:
             await self._update(target, schedule.record_backup, await self._handle_failure(target, error))
             return error
+        took_s = self._clock.monotonic_s() - started_s
+        logger.info("stored the cluster state in target {} in {:.1f} s", target.name, took_s)
+
+        def record(status: StateBackupStatus, now_ms: int) -> StateBackupStatus:
+            return schedule.record_state(status, now_ms, state, volumes_hash, set(missing) - stored_keys)
+
         if schedule.records_progress(self._replica.machine):
-            await self._update(target, schedule.record_state, state, volumes_hash, missing)
+            await self._update(target, record)
         else:  # The status cannot list the missing artifacts for a separate upload.
             await self._update(target, schedule.record_backup, await self._upload_artifacts(target, missing))
         return None
@@ -161,11 +185,15 @@ class StateBackups:
                     return
                 await self._update(target, schedule.renew_upload_lease)
                 await asyncio.wait({upload}, timeout=schedule.UPLOAD_LEASE_MS / 3000)
-        await self._update(target, schedule.finish_artifact_upload, upload.result())
+        await self._update(target, schedule.finish_artifact_upload, upload.result(), missing)
 
     async def _upload_artifacts(self, target: BackupTargetRecord, missing: Collection[str]) -> str:
         """Return the message of the first error, if any."""
-        on_stored = partial(self._update, target, schedule.record_stored_artifact)
+
+        async def on_stored(key: str) -> None:
+            self._uploads[target.name].stored_keys.add(key)
+            await self._update(target, schedule.record_stored_artifact, key)
+
         try:
             async with staging_directory(self._spool / f".artifacts-{target.name}") as work_dir:
                 await self._uploader.upload_artifacts(target, missing, work_dir, on_stored)

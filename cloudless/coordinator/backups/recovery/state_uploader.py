@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import groupby
 from pathlib import Path
 
+from loguru import logger
+
+from cloudless.adapters.restic.pipes import run_together
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.state_backups.file_format import write_backup
+from cloudless.coordinator.backups.recovery.artifact_batch import ArtifactBatch
 from cloudless.coordinator.backups.recovery.staging import ReadArtifact, stage_artifact, staging_directory
 from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.backups.volumes.repositories import Repositories
@@ -32,7 +39,6 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.versions import has_reached
 from cloudless.errors import BackupError, CloudlessError, RepositoryMissing
-from cloudless.offline.backup_verification import require_free_space
 from cloudless.offline.target_restore import download_state
 from cloudless.rpc.v1.artifact_pb2 import ArtifactRef
 
@@ -66,14 +72,17 @@ class StateUploader:
         free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
-        await download_state(repository, snapshot, work_dir)
+        missing = await run_together(self._list_missing(target, retained), _verify(repository, snapshot, work_dir))
+        return snapshot, missing
+
+    async def _list_missing(self, target: BackupTargetRecord, retained: dict[str, list[RetainedVersion]]) -> list[str]:
         missing: list[str] = []
         for namespace, entries in retained.items():
             stored: set[str] = set()
             with suppress(BackupError):  # `upload_artifacts` lists the repository again and reports the error.
                 stored = await self._list_stored(target, namespace)
             missing += (entry.key for entry in entries if entry.version.digest not in stored and self._is_needed(entry))
-        return snapshot, missing
+        return missing
 
     async def upload_artifacts(
         self,
@@ -84,30 +93,46 @@ class StateUploader:
     ) -> None:
         """Upload these versions, starting with those in use. Raises the first error after trying all of them."""
         retained = (entry for entries in list_retained_versions(self.view).values() for entry in entries)
-        pending = sorted((entry for entry in retained if entry.key in keys), key=lambda entry: not entry.live)
-        stored: dict[str, set[str]] = {}
+        pending = sorted((entry for entry in retained if entry.key in keys), key=_get_batch_key)
+        stored: dict[str, set[str] | None] = {}
         errors: list[CloudlessError] = []
-        unreadable: set[str] = set()
         generation = get_generation(self.view)
-        for entry in filter(self._is_needed, pending):
-            if (namespace := entry.artifact.record.namespace) in unreadable:
-                continue
-            try:
-                if namespace not in stored:
-                    stored[namespace] = await self._list_or_initialize(target, namespace)
-                if entry.version.digest not in stored[namespace]:
-                    await self._upload_artifact(self._open_artifacts(target, namespace), entry, work_dir)
-                    stored[namespace].add(entry.version.digest)
-                if get_generation(self.view) != generation:
-                    return
-                await on_stored(entry.key)
-            except CloudlessError as error:
-                if self._is_needed(entry):
-                    errors.append(error)
-                if namespace not in stored:
-                    unreadable.add(namespace)
+        for (_, namespace), entries in groupby(pending, _get_batch_key):
+            async with staging_directory(work_dir / "batch") as directory:
+                batch = ArtifactBatch(self._open_artifacts(target, namespace), directory)
+                for entry in filter(self._is_needed, entries):
+                    try:
+                        is_stored = await self._store(target, entry, batch, stored)
+                        if get_generation(self.view) != generation:
+                            return
+                        if is_stored:
+                            await on_stored(entry.key)
+                    except CloudlessError as error:
+                        errors += [error] if self._is_needed(entry) else []
         if errors:
             raise errors[0]
+
+    async def _store(
+        self,
+        target: BackupTargetRecord,
+        entry: RetainedVersion,
+        batch: ArtifactBatch,
+        stored: dict[str, set[str] | None],
+    ) -> bool:
+        """`stored` caches the digests of each namespace. Return False if its listing has failed before."""
+        namespace = entry.artifact.record.namespace
+        if namespace not in stored:
+            stored[namespace] = None
+            stored[namespace] = await self._list_or_initialize(target, namespace)
+        if (digests := stored[namespace]) is None:
+            return False
+        if entry.version.digest not in digests:
+            started_s = time.monotonic()
+            await batch.upload(entry.version, partial(self._stage, entry))
+            took_s = time.monotonic() - started_s
+            logger.info("stored {} in target {} in {:.1f} s", entry.artifact.title, target.name, took_s)
+            digests.add(entry.version.digest)
+        return True
 
     async def _initialize(self, target: BackupTargetRecord, generation: int) -> None:
         """Create the repository of the state. A recovery finds it by counting, so the earlier ones must exist too."""
@@ -138,16 +163,6 @@ class StateUploader:
         await self._open_artifacts(target, namespace).initialize()
         return set()
 
-    async def _upload_artifact(self, repository: Repository, entry: RetainedVersion, work_dir: Path) -> None:
-        require_free_space(work_dir, 2 * entry.version.size_bytes)  # etcd needs the same disk
-        async with staging_directory(work_dir / layout.ARTIFACT_DIR) as directory:
-            file_count = await self._stage(entry, directory)
-            snapshot = await repository.back_up(
-                directory, layout.format_artifact_tags(entry.version.digest, file_count)
-            )
-        async with staging_directory(work_dir / "verification") as directory:
-            await repository.restore(snapshot.id, directory)
-
     async def _stage(self, entry: RetainedVersion, directory: Path) -> int:
         ref = ArtifactRef(namespace=entry.artifact.record.namespace, digest=entry.version.digest)
         reason = "no reachable node has a copy"
@@ -160,3 +175,11 @@ class StateUploader:
             f"cannot back up {entry.artifact.title} in namespace {ref.namespace}: {reason}",
             hint="bring back a node that has a copy, or push it again",
         )
+
+
+def _get_batch_key(entry: RetainedVersion) -> tuple[bool, str]:
+    return not entry.live, entry.artifact.record.namespace
+
+
+async def _verify(repository: Repository, snapshot: ResticSnapshot, work_dir: Path) -> None:
+    await download_state(repository, snapshot, work_dir)

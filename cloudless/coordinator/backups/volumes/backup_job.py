@@ -11,6 +11,7 @@ from cloudless.coordinator.backups.volumes.job_steps import run_on_coordinator, 
 from cloudless.coordinator.backups.volumes.limit_tracking import track_limits
 from cloudless.coordinator.backups.volumes.snapshot_listing import refresh_snapshots
 from cloudless.core import feature_gates
+from cloudless.core.backups.recovery.project_changes import list_deferred_namespaces
 from cloudless.core.backups.volumes import catalog, streaming, transitions
 from cloudless.core.backups.volumes.commands import get_command_workload, map_writer_images
 from cloudless.core.backups.volumes.freeze_timeouts import clear_timeouts
@@ -44,9 +45,9 @@ async def back_up(context: JobContext) -> None:
             if target := catalog.find_target(context.view, record.target):
                 await context.dependencies.repositories.require_newest(target, catalog.get_generation(context.view))
     if not context.has_completed(_UPLOAD_STEP):
-        # A release can replace the image during the upload.
-        images = {record.id: _find_images(context, record) for record in job.repositories}
-        async with track_limits(context):
+        async with context.dependencies.upload_locks[job.node_id], track_limits(context):
+            # A release can replace the image during the upload.
+            images = {record.id: _find_images(context, record) for record in job.repositories}
             result = await run_on_node(context, _UPLOAD_STEP, job.node_id, partial(_upload, context))
             await _record_snapshots(context, result, images)
             await context.complete_steps(_UPLOAD_STEP)
@@ -88,6 +89,8 @@ def _find_images(context: JobContext, record: BackupRepository) -> dict[str, str
 async def _save_state(context: JobContext) -> None:
     targets = sorted({record.target for record in context.job.repositories if not catalog.find_storage_node(record)})
     if not targets or (save_state := context.dependencies.save_state) is None:
+        return
+    if context.job.repositories[0].namespace in list_deferred_namespaces(context.view, context.now_ms()):
         return
 
     async def save() -> RepositoryStepResult:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -34,7 +36,10 @@ PHASE_LENGTH_MAX = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupDependencies:
-    """`save_state` stores the cluster state in the named target, so that a recovery finds the new backups."""
+    """`save_state` stores the cluster state in the named target, so that a recovery finds the new backups.
+
+    A backup holds the entry of its node in `upload_locks` while it captures and uploads data.
+    """
 
     replica: Replica
     repositories: Repositories
@@ -45,6 +50,7 @@ class BackupDependencies:
     fetch_profiles: Callable[[Sequence[VolumeRecord], float], Awaitable[Mapping[str, VolumeProfile]]] | None = None
     check_presets: Callable[[Sequence[PresetCheck], float], Awaitable[Sequence[PresetResult]]] | None = None
     save_state: Callable[[str], Awaitable[None]] | None = None
+    upload_locks: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 
 @dataclass(slots=True)

@@ -124,6 +124,7 @@ async def _run_job(context: JobContext) -> None:
             await locks.enter_async_context(context.dependencies.repositories.lock(record))
         logger.info("{} {}", "adopting" if context.job.adopted else "starting", _describe_job(context.job))
         error = await _attempt(context)
+        took_s = (context.now_ms() - context.attempt.started_at_ms) / 1000
         if isinstance(error, OperationLost):
             logger.warning("{} was interrupted: {}", _describe_job(context.job), error)
             await _update_records(context, record_interruption, context.view, operation, context.now_ms())
@@ -131,7 +132,8 @@ async def _run_job(context: JobContext) -> None:
         for record in reversed(records):  # the job stays adoptable until its first record has the result
             # The message is not logged, because it can quote the output of a user's command.
             level, outcome = ("WARNING", f"failed ({error.code})") if error else ("INFO", "succeeded")
-            logger.log(level, "the {} of volume {}/{} {}", operation.value, record.namespace, record.volume, outcome)
+            name = f"{record.namespace}/{record.volume}"
+            logger.log(level, "the {} of volume {} {} after {:.1f} s", operation.value, name, outcome, took_s)
             with suppress(NotFound):
                 await _record_result(context, record, error)
         if error is not None:

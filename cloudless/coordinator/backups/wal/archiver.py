@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from contextlib import suppress
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.backups.volumes.agent_calls import read_result
@@ -18,7 +19,7 @@ from cloudless.core.backups.wal import retention, streams
 from cloudless.core.backups.wal.batches import adopt_batches
 from cloudless.core.backups.wal.damage import exclude_damaged
 from cloudless.core.backups.wal.periods import is_upload_awaited
-from cloudless.core.backups.wal.sources import find_server_task
+from cloudless.core.backups.wal.sources import find_server_task, is_streamed
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.state.cluster_view import feature_level_of
@@ -53,6 +54,7 @@ class Archiver:
     async def run(self) -> None:
         context, clock = self._context, self._context.dependencies.clock
         due_at_s, has_succeeded, was_in_use = 0.0, True, False
+        await self._prepare_first_upload()
         while True:
             await clock.sleep(POLL_PERIOD_S)
             is_in_use = self._is_in_use()
@@ -65,6 +67,15 @@ class Archiver:
                 has_succeeded = await context.attempt("upload_error", self.upload(), code_field="upload_reason_code")
                 if retention.is_pruning_due(context.view, context.record, context.now_ms()):
                     await context.attempt("pruning_error", self.prune())
+
+    async def _prepare_first_upload(self) -> None:
+        """Create the repository while the first stream starts. The upload repeats a failed attempt, and reports it."""
+        context, archive = self._context, streams.to_wal_repository(self._context.record)
+        if not list_streams(context.record) and is_streamed(context.view, context.record, context.now_ms()):
+            with suppress(CloudlessError):
+                await context.update(streams.update_archive)  # The record must name every repository that exists.
+                async with self._repositories.lock(archive):
+                    await self._initialize(archive)
 
     async def upload(self) -> None:
         """A failure of one stream does not delay the others."""

@@ -3,15 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
+from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.keys import Kind
-from cloudless.core.model import StateBackupStatus
-from cloudless.core.state.cluster_view import View
+from cloudless.core.model import NamespaceRecord, StateBackupStatus
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.volumes.inherited_protection import list_project_workloads, map_protected_namespaces
 
 QUIET_PERIOD_MS = 60_000
 """How long a project must be unchanged before its state is stored, so that one deployment causes one upload."""
+DEFERRAL_MS = 300_000
+"""Limits how long the first backups of a project cannot be recovered if `cloudless protect` is slow or interrupted."""
+
+
+def defer_state(view: View, record: NamespaceRecord, now_ms: int) -> NamespaceRecord:
+    """Defer the upload only if no stored state has backups of the project, so that none can become outdated."""
+    if record.state_deferred_until_ms or any(other.snapshots for other in list_repositories(view, record.name)):
+        return record
+    return replace(record, state_deferred_until_ms=now_ms + DEFERRAL_MS)
+
+
+def list_deferred_namespaces(view: View, now_ms: int) -> list[str]:
+    records = list_records(view, NamespaceRecord)
+    return [record.name for record in records if 0 < record.state_deferred_until_ms - now_ms <= DEFERRAL_MS]
 
 
 def find_last_change_ms(view: View, namespace: str) -> int:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.backoff import compute_backoff
-from cloudless.core.backups.recovery.project_changes import has_due_project
+from cloudless.core.backups.recovery.project_changes import has_due_project, list_deferred_namespaces
 from cloudless.core.backups.state.file_names import BackupName
 from cloudless.core.backups.state.retention import RetentionPolicy, plan_prune
 from cloudless.core.backups.volumes.catalog import find_recovery_key, list_repositories, list_volumes_with_data
@@ -73,9 +73,10 @@ def get_saved_at_ms(status: StateBackupStatus) -> int:
     return status.saved_at_ms or (0 if status.error else status.attempted_at_ms)
 
 
-def hash_volumes(view: View) -> str:
+def hash_volumes(view: View, ignored_namespaces: Collection[str] = ()) -> str:
     """Identify the directories of the volumes that have backups. A recovery selects the backups by directory."""
-    names = {(record.namespace, record.volume) for record in list_repositories(view) if record.snapshots}
+    records = (record for record in list_repositories(view) if record.namespace not in ignored_namespaces)
+    names = {(record.namespace, record.volume) for record in records if record.snapshots}
     ids = (volume.id for volume in list_volumes_with_data(view) if (volume.namespace, volume.name) in names)
     return hashlib.sha256(" ".join(ids).encode()).hexdigest()[:16]
 
@@ -100,10 +101,14 @@ def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
         return False
     if (key := find_recovery_key(view)) is not None and get_saved_at_ms(status) < key.replaced_at_ms <= now_ms:
         return True
-    return has_outdated_volumes(view, status) or any(
+    deferred = list_deferred_namespaces(view, now_ms)
+    if has_outdated_volumes(view, status) and status.volumes_hash != hash_volumes(view, deferred):
+        return True
+    return any(
         get_saved_at_ms(status) < repository.snapshots[-1].captured_at_ms <= now_ms
         for repository in list_repositories(view)
         if repository.target == status.target and repository.snapshots and not repository.backup.phase
+        if repository.namespace not in deferred
     )
 
 
@@ -155,8 +160,11 @@ def renew_upload_lease(status: StateBackupStatus, now_ms: int) -> StateBackupSta
     return replace(status, artifacts_due_ms=now_ms + UPLOAD_LEASE_MS)
 
 
-def finish_artifact_upload(status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
-    if not status.missing_artifacts:
+def finish_artifact_upload(
+    status: StateBackupStatus, now_ms: int, error: str, attempted: Collection[str]
+) -> StateBackupStatus:
+    """The versions that a newer state has added during the upload are due immediately."""
+    if not status.missing_artifacts or not (error or set(attempted).intersection(status.missing_artifacts)):
         return replace(status, artifacts_due_ms=0)
     if not error:  # The remaining versions may no longer exist, so a new state must determine which are needed.
         return replace(status, artifacts_due_ms=now_ms + RETRY_DELAY_MS, attempted_at_ms=0)

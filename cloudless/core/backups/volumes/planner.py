@@ -30,6 +30,8 @@ from cloudless.core.volumes.volume_lookup import find_move
 
 CONCURRENCY = {Operation.BACKUP: 4, Operation.VERIFICATION: 2, Operation.PRUNING: 1}
 """The maximum number of jobs of each kind. In addition, each node creates one backup at a time."""
+FIRST_BACKUPS_PER_NODE = 3
+"""These jobs create their repositories at the same time, and then take turns. One slot remains for other nodes."""
 SAVING_STATE_PHASE = "saving cluster state and images"
 """The last phase of a backup. It can wait for the upload of large images, so it does not count toward these limits."""
 
@@ -177,7 +179,9 @@ def _has_capacity(view: View, job: Job, running: Sequence[Job]) -> bool:
     nodes = [
         other.node_id for other in running if other.operation is job.operation and not _is_saving_state(view, other)
     ]
-    return len(nodes) < CONCURRENCY[job.operation] and not (job.node_id and job.node_id in nodes)
+    is_first = not any(repository.backup.finished_at_ms for repository in job.repositories)
+    is_node_busy = nodes.count(job.node_id) >= (FIRST_BACKUPS_PER_NODE if is_first else 1)
+    return len(nodes) < CONCURRENCY[job.operation] and not (job.node_id and is_node_busy)
 
 
 def _is_saving_state(view: View, job: Job) -> bool:
