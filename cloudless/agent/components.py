@@ -40,6 +40,7 @@ from cloudless.agent.config import AgentLimits, build_node_info, read_boot_id
 from cloudless.agent.coordinators.artifacts import ArtifactFetcher, ArtifactReporter
 from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.contact_monitor import ContactMonitor
+from cloudless.agent.coordinators.fence_lease_file import find_lease_file
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.coordinators.session_dependencies import SessionDependencies
 from cloudless.agent.coordinators.session_pool import SessionPool
@@ -412,7 +413,8 @@ class Components:
         self.stack.callback(watchdog.close)
         self.stack.callback(fence_watchdog.close)
         self.contact: ContactMonitor = ContactMonitor(self._gate, self.runner, self.clock, boot_id, watchdog.feed)
-        self.fences = FenceMonitor(self._gate, self.runner, self.clock, boot_id, fence_watchdog.send_deadlines)
+        send_deadlines, lease_file = fence_watchdog.send_deadlines, find_lease_file(settings.data_dir)
+        self.fences = FenceMonitor(self._gate, self.runner, self.clock, boot_id, send_deadlines, lease_file)
         self.runner.fences = self.fences
         self.cutoff = TaskCutoff(
             self.runner.tasks,

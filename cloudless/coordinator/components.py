@@ -194,6 +194,7 @@ class Components:
             health_problems=self.peers.health_problems,
             find_progress=formation.progress.reached.get,
             own=own,
+            poll_status=self.store.read_member_status,
         )
         self.departure = Departure(own_id, self.replica, self.leadership, self.members, self.clock)
         self.replica_watchdog = ReplicaWatchdog(

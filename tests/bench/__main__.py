@@ -45,9 +45,12 @@ SECTIONS = {
     "console": "how soon the web console loads its home page and shows a failed leader; needs Chromium",
     "backup": "backup and restore of 1 GB and 5 GB, compared with plain restic; needs root and restic",
     "volumes": "standby copies and pgbench on a protected volume; needs root, Btrfs and PostgreSQL",
-    "hosts": "idle volumes compared with release 0.12, and a slow host compared with Docker Compose; needs root",
+    "hosts": "`protect` and idle volumes compared with release 0.13, and a slow host with Docker Compose; needs root",
 }
-STEPS = {"hosts": ("volumes", "projects", "restart", "streaming"), "peers": ("one", "many", "list", "failover")}
+STEPS = {
+    "hosts": ("protect", "volumes", "projects", "restart", "streaming"),
+    "peers": ("one", "many", "list", "failover"),
+}
 """The steps that can be measured and stored separately."""
 PAGE = ROOT / "docs/reference/performance.md"
 REPORT = ROOT / "docs/results/benchmarks.md"

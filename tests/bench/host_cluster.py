@@ -22,6 +22,7 @@ import yaml
 from cloudless.etcd import binary_lookup
 from tests import postgresql
 from tests.bench.bench import Bench
+from tests.bench.first_protection import BenchShop
 from tests.faults.apps import image_cache
 from tests.faults.hosts import faults
 from tests.faults.hosts.cluster import IMAGE
@@ -34,6 +35,7 @@ from tests.waiting import wait_until
 
 IDLE_S, SETTLING_S, INTERVAL_S = 60, 40, 10
 RESTARTS = 3
+BASELINE = "0.13.0"
 _FIRST_PORT = 15432
 _PROTECTED = {"x-cloudless": {"protect": {"failover": "auto"}}}
 
@@ -45,14 +47,22 @@ class HostBench:
         self._hosts = list(testbed.cluster.hosts.values())
 
     def measure_volumes(self, suffix: str = "") -> None:
-        empty_gb = self._measure_idle(f"empty{suffix}", 0)
+        self._measure_idle(f"empty{suffix}", 0)
         names = [f"v{number}" for number in range(self._bench.size(20))]
         service = {"image": IMAGE, "pull_policy": "never", "command": "sleep 9999", "stop_signal": "SIGKILL"}
         services = {name: {**service, "volumes": [f"{name}:/data"]} for name in names}
         with self._using_first_host():
             self._deploy("idle", {"services": services, "volumes": dict.fromkeys(names, _PROTECTED)})
-        self._record(f"added_writes{suffix}", self._measure_idle(f"volumes{suffix}", len(names)) - empty_gb)
+        self._measure_idle(f"volumes{suffix}", len(names))
         self._cluster.cli("compose", "-p", "idle", "down", "--volumes", "--purge", "--yes")
+
+    def measure_protection(self, suffix: str = "") -> None:
+        shop = BenchShop(self._testbed)
+        shop.deploy()
+        protection = shop.protect()
+        self._bench.say(protection.output)
+        self._record(f"protect{suffix}", protection.duration_s)
+        self._record(f"protect_lines{suffix}", protection.line_count)
 
     def measure_restart(self) -> None:
         host, project = self._hosts[0], self._build_database(_FIRST_PORT - 1, None)
@@ -113,8 +123,8 @@ class HostBench:
             self._record(f"{name}_command", time.monotonic() - started_s)
         host.limit_cpu(None)
 
-    def _measure_idle(self, name: str, volume_count: int) -> float:
-        """Record the totals of all hosts, and return the daily writes in GB."""
+    def _measure_idle(self, name: str, volume_count: int) -> None:
+        """Record the totals of all hosts."""
         if volume_count:
             wait_until(lambda: self._count_ready_standbys() == volume_count, 3)
         time.sleep(self._bench.size(SETTLING_S))
@@ -124,12 +134,10 @@ class HostBench:
             time.sleep(1)
             snapshots |= self._list_snapshots()
         elapsed_s, cpu_s, written_bytes = (b - a for a, b in zip(before, self._read_counters(), strict=True))
-        daily_gb = written_bytes / elapsed_s * 86_400 / 1e9
         self._record(f"{name}_cpu", 100 * cpu_s / elapsed_s)
-        self._record(f"{name}_writes", daily_gb)
+        self._record(f"{name}_writes", written_bytes / elapsed_s * 86_400 / 1e9)
         if cycles := volume_count * round(elapsed_s / INTERVAL_S):
             self._record(f"{name}_skipped", max(0.0, 1 - len(snapshots - old_snapshots) / cycles))
-        return daily_gb
 
     def _read_counters(self) -> tuple[float, float, int]:
         cpu_s = sum(host.measure_cpu_s() for host in self._hosts)
@@ -194,18 +202,22 @@ def main(output: str, scale: str, *steps: str) -> None:
     if "streaming" in steps:
         with _run_testbed("", with_app_images=True) as testbed:
             HostBench(bench, testbed, values).measure_streaming()
-    if set(steps) - {"streaming"}:
+    for release, suffix in (("", ""), (BASELINE, "_baseline")) if "protect" in steps else ():
+        with _run_testbed(release) as testbed:
+            HostBench(bench, testbed, values).measure_protection(suffix)
+    if set(steps) - {"streaming", "protect"}:
         with _run_testbed("") as testbed:
             current = HostBench(bench, testbed, values)
             if "volumes" in steps:
                 current.measure_volumes()
-            testbed.images.prepare_shop()
+            if {"restart", "projects"}.intersection(steps):
+                testbed.images.prepare_shop()
             if "restart" in steps:
                 current.measure_restart()
             if "projects" in steps:
                 current.measure_projects()
     if "volumes" in steps:
-        with _run_testbed("0.12.0") as testbed:
+        with _run_testbed(BASELINE) as testbed:
             HostBench(bench, testbed, values).measure_volumes("_baseline")
     Path(output).write_text(json.dumps(values))
 

@@ -279,7 +279,7 @@ class EtcdAdmin:
 
     async def status(self) -> MemberStatus:
         """Return the status of this etcd member. This also works on learners and without a quorum."""
-        return _parse_status(await self._call("maintenance/status", {}))
+        return parse_status(await self._call("maintenance/status", {}))
 
     async def move_leader(self, target_id: int) -> None:
         """Transfer Raft leadership to `target_id`. Raises NotRaftLeader if this member is not the leader."""
@@ -416,7 +416,7 @@ def _parse_member(entry: dict[str, Any]) -> Member:
     )
 
 
-def _parse_status(response: dict[str, Any]) -> MemberStatus:
+def parse_status(response: dict[str, Any]) -> MemberStatus:
     header = response.get("header", {})
     return MemberStatus(
         member_id=_int(header, "member_id"),

@@ -17,7 +17,9 @@ from typing import Any, TypeVar
 
 import grpc
 import grpc.aio
+from google.protobuf.json_format import MessageToDict
 
+from cloudless.adapters.etcd.admin_client import MemberStatus, parse_status
 from cloudless.adapters.etcd.v3 import rpc_pb2 as pb
 from cloudless.adapters.etcd.v3.rpc_pb2_grpc import KVStub, LeaseStub, MaintenanceStub, WatchStub
 from cloudless.errors import (
@@ -69,6 +71,7 @@ _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
 )
 
 _DRAIN_S = 5.0
+_STATUS_TIMEOUT_S = 2.0
 _DOCTOR_HINT = "run `cloudless cluster doctor` to see how to fix this"
 
 # With this metadata, a watch or request fails immediately instead of hanging if the member has no leader.
@@ -147,6 +150,11 @@ class EtcdStore:
         response = await _read(self._kv.Range(request, timeout=timeout_s, metadata=_REQUIRE_LEADER))
         revision: int = response.header.revision
         return revision
+
+    async def read_member_status(self) -> MemberStatus:
+        """Like `EtcdAdmin.status`, but for polling: a request to the gateway costs more, and etcd logs each one."""
+        response = await _read(self._maintenance.Status(pb.StatusRequest(), timeout=_STATUS_TIMEOUT_S))
+        return parse_status(MessageToDict(response, preserving_proto_field_name=True))
 
     def watch(self, prefix: str, *, start_revision: int) -> EtcdWatch:
         return EtcdWatch(self._watch.Watch(metadata=_REQUIRE_LEADER), prefix, start_revision)

@@ -5,6 +5,7 @@
     /run/cloudless/KEY/process-secrets/TASK/NAME      owned by the task's user and unreadable for other users
     /run/cloudless/KEY/container-secrets/TASK/NAME    only root can traverse the path; mounted into the container
     /run/cloudless/KEY/network/                       the agent's latest service map
+    /run/cloudless/KEY/fence/lease                    the lease of the volume fences
     /run/cloudless/KEY/container-ids/TASK             the ID of the task's container
     /run/cloudless/KEY/container-ids/TASK.gate        the container's start gate
 

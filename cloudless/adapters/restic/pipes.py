@@ -59,7 +59,7 @@ class PipeWriter:
         self._writable.set()
 
 
-async def run_together(consumer: Awaitable[_Result], producer: Awaitable[None]) -> _Result:
+async def run_together(consumer: Awaitable[_Result], producer: Awaitable[object]) -> _Result:
     """Return the consumer's result when both have succeeded. The first error cancels the other side and is raised."""
     consuming, producing = asyncio.ensure_future(consumer), asyncio.ensure_future(producer)
     both = asyncio.gather(consuming, producing)

@@ -19,19 +19,22 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 from loguru import logger
 
 from cloudless.agent.coordinators.assignments import AssignmentGate
+from cloudless.agent.coordinators.fence_lease_file import FenceLeaseFile
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.core import feature_gates
 from cloudless.core.model import TaskState, VolumeFence
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.fence_lease import FenceDeadline, FenceLease, build_deadline, extend_deadline
 from cloudless.core.tasks.state_machine_types import FenceAcknowledged, FenceExpired, LocalTask
 from cloudless.core.tasks.state_transitions import is_final
+from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 POLL_PERIOD_S = 0.5
@@ -50,7 +53,13 @@ class FenceMonitor(FenceHooks):
     """Assign the monitor to `runner.fences` before the runner recovers its tasks, and keep `run` running."""
 
     def __init__(
-        self, gate: AssignmentGate, runner: TaskRunner, clock: Clock, boot_id: str, send_deadlines: SendDeadlines
+        self,
+        gate: AssignmentGate,
+        runner: TaskRunner,
+        clock: Clock,
+        boot_id: str,
+        send_deadlines: SendDeadlines,
+        lease_file: FenceLeaseFile | None = None,
     ) -> None:
         self._gate = gate
         self._runner = runner
@@ -58,8 +67,10 @@ class FenceMonitor(FenceHooks):
         self._boot_id = boot_id
         self._send_deadlines = send_deadlines
         self._lease = FenceLease()
-        saved = gate.head.fence_lease
-        self._saved_s = saved.heard_s if boot_id and saved.boot_id == boot_id else -math.inf
+        self._lease_file = lease_file
+        saved = (gate.head.fence_lease, lease_file.read() if lease_file is not None else LastContact())
+        valid_s = (lease.heard_s for lease in saved if boot_id and lease.boot_id == boot_id)
+        self._saved_s = max(valid_s, default=-math.inf)
         self._pinged_s = -math.inf
         self._deadlines: dict[str, FenceDeadline] = {}
         self._acknowledged: dict[str, VolumeFence] = {}
@@ -188,7 +199,15 @@ class FenceMonitor(FenceHooks):
                 renewed_s = min(renewed_s, self._get_deadline(task, fence).stop_at_s - fence.stop_after_s)
         if fenced and renewed_s > self._saved_s + SAVE_PERIOD_S:
             self._saved_s = renewed_s
-            await self._gate.save_fence_lease(LastContact(renewed_s, self._boot_id))
+            await self._write_lease(LastContact(renewed_s, self._boot_id))
+
+    async def _write_lease(self, lease: LastContact) -> None:
+        """While a downgrade is possible, use the journal, because an older agent reads the lease only from there."""
+        if self._lease_file is not None and has_reached(self._gate.feature_level, feature_gates.LEASE_IN_MEMORY):
+            with suppress(OSError):
+                self._lease_file.write(lease)
+                return
+        await self._gate.save_fence_lease(lease)
 
     def _needs_saved_deadline(self, task: LocalTask) -> bool:
         if task.fence_expired:

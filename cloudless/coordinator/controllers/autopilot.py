@@ -134,7 +134,7 @@ class Autopilot:
 
     async def _reconcile(self, term: int, committer: Committer) -> float:
         """Make at most one change to the etcd membership. Return the number of seconds until the next check."""
-        await self._members.refresh()
+        await self._members.refresh(only_after_changes=True)
         await self._resolve_pending_drop(committer)
         config = autopilot_of(self._replica.machine)
         observed = await self._observe()

@@ -24,7 +24,8 @@ def monitor(write, monkeypatch):
     monkeypatch.setattr(write_probe, "PERIOD_S", 0.01)
     monkeypatch.setattr(write_probe, "CONFIRMATION_DELAY_S", 0.01)
     monkeypatch.setattr(pool_monitor, "RETRY_PERIOD_S", 0.01)
-    pool = SimpleNamespace(write_test_block=write, grow=AsyncMock(return_value=SimpleNamespace(available_bytes=1)))
+    space = SimpleNamespace(available_bytes=1, headroom_bytes=0)
+    pool = SimpleNamespace(write_test_block=write, grow=AsyncMock(return_value=space))
     return pool_monitor.PoolMonitor(pool, SystemClock(), lambda: None)
 
 

@@ -427,6 +427,11 @@ class MaintenanceStub:
                 request_serializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotRequest.SerializeToString,
                 response_deserializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotResponse.FromString,
                 _registered_method=True)
+        self.Status = channel.unary_unary(
+                '/etcdserverpb.Maintenance/Status',
+                request_serializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusRequest.SerializeToString,
+                response_deserializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusResponse.FromString,
+                _registered_method=True)
 
 
 class MaintenanceServicer:
@@ -439,6 +444,12 @@ class MaintenanceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Status(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MaintenanceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -446,6 +457,11 @@ def add_MaintenanceServicer_to_server(servicer, server):
                     servicer.Snapshot,
                     request_deserializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotRequest.FromString,
                     response_serializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotResponse.SerializeToString,
+            ),
+            'Status': grpc.unary_unary_rpc_method_handler(
+                    servicer.Status,
+                    request_deserializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusRequest.FromString,
+                    response_serializer=cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -475,6 +491,33 @@ class Maintenance:
             '/etcdserverpb.Maintenance/Snapshot',
             cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotRequest.SerializeToString,
             cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.SnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Status(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/etcdserverpb.Maintenance/Status',
+            cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusRequest.SerializeToString,
+            cloudless_dot_adapters_dot_etcd_dot_v3_dot_rpc__pb2.StatusResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -16,6 +16,9 @@ from cloudless.ports import Clock
 
 CHECK_PERIOD_S = 0.25
 """A task can write into the page cache at more than a gigabyte per second."""
+AMPLE_CHECK_PERIOD_S = 1.0
+AMPLE_FREE_BYTES = 2 << 30
+"""With this much free space in the pool, no task can fill it within the longer period."""
 RETRY_PERIOD_S = 10.0
 CHECK_TIMEOUT_S = 60.0
 _FULL = NodeCondition(
@@ -36,6 +39,7 @@ class PoolMonitor:
         self._inspection: asyncio.Task[NodeCondition | None] | None = None
         self._probe = WriteProbe(pool.write_test_block, clock, self._update_condition)
         self._inspected: NodeCondition | None = None
+        self._has_ample_space = False
         self.condition: NodeCondition | None = None
 
     def has_condition(self, kind: str) -> bool:
@@ -49,7 +53,8 @@ class PoolMonitor:
     async def _repeat_check(self) -> None:
         while True:
             await self.check()
-            await self._clock.sleep(RETRY_PERIOD_S if self.has_condition(POOL_BROKEN) else CHECK_PERIOD_S)
+            period_s = AMPLE_CHECK_PERIOD_S if self._has_ample_space else CHECK_PERIOD_S
+            await self._clock.sleep(RETRY_PERIOD_S if self.has_condition(POOL_BROKEN) else period_s)
 
     async def check(self, timeout_s: float = CHECK_TIMEOUT_S) -> None:
         if self._inspection is None or self._inspection.done():  # a hung pool must block only one thread
@@ -70,6 +75,7 @@ class PoolMonitor:
             space = await self._pool.grow()
         except CloudlessError as error:
             return _build_failure(error.message)
+        self._has_ample_space = space.available_bytes + space.headroom_bytes >= AMPLE_FREE_BYTES
         hysteresis_bytes = space.headroom_bytes // 16 if self.has_condition(POOL_FULL) else 0
         return _FULL if space.available_bytes < hysteresis_bytes else None
 

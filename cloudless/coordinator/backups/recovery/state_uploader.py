@@ -72,7 +72,8 @@ class StateUploader:
         free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)
-        missing = await run_together(self._list_missing(target, retained), _verify(repository, snapshot, work_dir))
+        download = download_state(repository, snapshot, work_dir)
+        missing = await run_together(self._list_missing(target, retained), download)
         return snapshot, missing
 
     async def _list_missing(self, target: BackupTargetRecord, retained: dict[str, list[RetainedVersion]]) -> list[str]:
@@ -179,7 +180,3 @@ class StateUploader:
 
 def _get_batch_key(entry: RetainedVersion) -> tuple[bool, str]:
     return not entry.live, entry.artifact.record.namespace
-
-
-async def _verify(repository: Repository, snapshot: ResticSnapshot, work_dir: Path) -> None:
-    await download_state(repository, snapshot, work_dir)

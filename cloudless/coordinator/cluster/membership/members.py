@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 
 from loguru import logger
 
@@ -46,7 +46,7 @@ class Members:
 
     While `run` is active and etcd responds, the list is at most `REFRESH_PERIOD_S` old. `linked`, `health_problems` and
     `find_progress` provide information from the other coordinators: whether a coordinator is connected, its health
-    problems, and its member's Raft index.
+    problems, and its member's Raft index. `poll_status` is a cheaper way to read the status periodically.
     """
 
     def __init__(
@@ -59,7 +59,9 @@ class Members:
         health_problems: Callable[[], Mapping[str, str]] = dict,
         find_progress: Callable[[str], MemberProgress | None] = lambda _: None,
         own: CoordinatorCredentials | None = None,
+        poll_status: Callable[[], Awaitable[MemberStatus]] | None = None,
     ) -> None:
+        self._poll_status = poll_status
         self._admin = admin
         self._replica = replica
         self._clock = clock
@@ -136,7 +138,8 @@ class Members:
 
     async def refresh(self, *, only_after_changes: bool = False) -> None:
         """Fetch the status and the member list from etcd. On Unavailable, the old list is kept."""
-        self.status = await self._admin.status()
+        read_status = self._poll_status if only_after_changes and self._poll_status else self._admin.status
+        self.status = await read_status()
         self._status_received_s = self._clock.monotonic_s()
         status = self.status
         if only_after_changes and status == self._listed_status:  # Each membership change advances the Raft index.

@@ -27,6 +27,8 @@ from cloudless.errors import DataDamaged
 from cloudless.ports import Clock
 
 SAVE_PERIOD_S = 2.0
+INDEX_SAVE_PERIOD_S = 30.0
+"""The period if only Raft indexes have changed. Running coordinators still report the current indexes."""
 
 
 class ProgressRecorder:
@@ -40,6 +42,7 @@ class ProgressRecorder:
         self._replica = replica
         self._seen: MemberProgress | None = None
         self._written: LogProgress | None = None
+        self._checks_since_write = 0
         self._divergence = ""
 
     async def run(self, clock: Clock) -> None:
@@ -101,6 +104,18 @@ class ProgressRecorder:
             },
         )
         self._table.own = reached or self._table.own
-        if progress != self._written:
+        self._checks_since_write += 1
+        if self._is_write_due(progress):
             await asyncio.to_thread(progress.write, self._path)
-            self._written = progress
+            self._written, self._checks_since_write = progress, 0
+
+    def _is_write_due(self, progress: LogProgress) -> bool:
+        if self._written is None or _drop_indexes(progress) != _drop_indexes(self._written):
+            return True
+        return progress != self._written and self._checks_since_write * SAVE_PERIOD_S >= INDEX_SAVE_PERIOD_S
+
+
+def _drop_indexes(progress: LogProgress) -> LogProgress:
+    reached = progress.reached and replace(progress.reached, raft_index=0)
+    heard = {name: replace(position, raft_index=0) for name, position in progress.heard.items()}
+    return replace(progress, reached=reached, heard=heard)

@@ -5,7 +5,8 @@ lacks acknowledged writes. The members therefore act as witnesses for each other
 index that each member has reached, including its own. A member whose log ends before that index is replaced instead of
 started.
 
-A stale copy cannot be detected if it is newer than the last recorded index, which may be a few seconds old.
+A stale copy cannot be detected if it is newer than the last recorded index, which may be a few seconds old, or about
+30 seconds if all coordinators have restarted.
 """
 
 from __future__ import annotations
