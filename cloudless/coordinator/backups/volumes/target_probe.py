@@ -116,7 +116,9 @@ def _create_marker(directory: Path) -> None:
         if not (directory / MARKER_FILE).exists():
             (directory / MARKER_FILE).touch()
     except OSError as error:
+        is_missing = isinstance(error, FileNotFoundError)
+        fix = "create the directory on the server" if is_missing else "make the directory writable for the coordinator"
         raise TargetFailed(
             f"the coordinator cannot write to the directory {directory}: {error.strerror}",
-            hint="create the directory on shared storage, and mount it at the same path on every host",
+            hint=f"{fix}; with several servers, all of them must mount the same storage at this path",
         ) from error
