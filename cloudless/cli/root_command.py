@@ -18,6 +18,7 @@ import click
 
 from cloudless.cli.command_table import ALIASES, COMMANDS, GROUP_BY_VERB, LINUX_ONLY
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.compose_project import build_project_options, list_given_flags
 from cloudless.cli.options.global_options import INVOKED, build_options, given_options
 from cloudless.cli.options.help import shows_all
@@ -69,7 +70,7 @@ class Program(LazyGroup):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command and print its progress. Suggest a similar name if an object is not found."""
-        get_printer = functools.cache(_build_progress_printer)
+        get_printer = functools.cache(lambda: _build_progress_printer(ctx.ensure_object(Options)))
         try:
             with reporting_to(lambda event: get_printer()(event)):
                 return super().invoke(ctx)
@@ -111,10 +112,10 @@ def _selects_project(command: click.Command | None) -> bool:
     return command is not None and any("--project-name" in parameter.opts for parameter in command.params)
 
 
-def _build_progress_printer() -> ProgressHandler:
+def _build_progress_printer(options: Options) -> ProgressHandler:
     from cloudless.cli.output.progress import Progress
 
-    return Progress().print_event
+    return Progress(verbose=options.verbose).print_event
 
 
 def _is_tracing_enabled() -> bool:

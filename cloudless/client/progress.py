@@ -43,6 +43,18 @@ class ProgressEvent:
     fraction: float | None = None
 
 
+class WaitStatus(ProgressEvent):
+    """All current reasons of a wait, for a line that replaces itself. An empty message removes that line."""
+
+    __slots__ = ()
+
+
+class WaitDelay(ProgressEvent):
+    """The reasons of a wait that have lasted unusually long, or that describe a failure."""
+
+    __slots__ = ()
+
+
 ProgressHandler = Callable[[ProgressEvent], None]
 _handler: ContextVar[ProgressHandler | None] = ContextVar("progress_handler", default=None)
 
@@ -57,9 +69,23 @@ def reporting_to(handler: ProgressHandler | None) -> Iterator[None]:
         _handler.reset(token)
 
 
-def report(message: str, kind: ProgressKind = ProgressKind.INFO) -> None:
+def select_public_events(handler: ProgressHandler | None) -> ProgressHandler:
+    """Wrap a library user's handler. `WaitStatus` and `WaitDelay` only repeat other events for the CLI's display."""
+
+    def deliver(event: ProgressEvent) -> None:
+        if handler is not None and not isinstance(event, WaitStatus | WaitDelay):
+            handler(event)
+
+    return deliver
+
+
+def report_event(event: ProgressEvent) -> None:
     if (handler := _handler.get()) is not None:
-        handler(ProgressEvent(kind, message))
+        handler(event)
+
+
+def report(message: str, kind: ProgressKind = ProgressKind.INFO) -> None:
+    report_event(ProgressEvent(kind, message))
 
 
 def warn(message: str) -> None:

@@ -22,6 +22,7 @@ class Options(ConnectionSettings):
     max_staleness_s: float = 0.0
     namespace_source: NamespaceSource = NamespaceSource.CONTEXT
     color: bool = True
+    verbose: bool = False
 
     @property
     def namespace_option(self) -> str:

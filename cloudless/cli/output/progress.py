@@ -1,6 +1,6 @@
 """Show the progress of a command with one line per step.
 
-On a terminal, the line of the current step is updated in place.
+On a terminal, the line of the current step or wait is updated in place.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.client.progress import ProgressEvent, ProgressKind
+from cloudless.client.progress import ProgressEvent, ProgressKind, WaitDelay, WaitStatus
 from cloudless.core.text.folder_names import add_folder_paths
 
 if TYPE_CHECKING:
@@ -29,10 +29,13 @@ Detail = Callable[[str], None]
 class Progress:
     """Print progress steps to stderr.
 
-    Without a terminal, only the result of each step and important intermediate messages are printed.
+    Without a terminal, only the result of each step, messages and the delays of a wait are printed. With `verbose`,
+    every new reason of a wait gets its own line.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, verbose: bool = False) -> None:
+        self._verbose = verbose
+        self._shown = self._wait_line = ""
         self._terminal = sys.stderr.isatty()
         self._goal = self._last = ""
         self._started_s = 0.0
@@ -62,13 +65,12 @@ class Progress:
                 self._finish_step(event.message)
             case ProgressKind.STEP_FAILED:
                 self._fail_step(event.message)
+            case ProgressKind.WAITING:
+                self._print_wait(event)
+            case ProgressKind.INFO:
+                self.print_line(event.message)
             case _:
-                is_info = event.kind is ProgressKind.INFO
-                text = event.message if is_info else f"{event.kind}: {add_folder_paths(event.message)}"
-                if self._goal:
-                    self._end(text)
-                else:
-                    click.echo(text, err=True)
+                self.print_line(_format_event(event))
 
     def report(self, detail: Detail) -> ProgressReporter:
         """Return a callback that displays the progress of a download.
@@ -88,6 +90,24 @@ class Progress:
     def print_line(self, text: str) -> None:
         """Print a permanent line of output between progress updates."""
         self._end(text)
+        if self._wait_line:
+            self._show(self._wait_line)
+
+    def _print_wait(self, event: ProgressEvent) -> None:
+        if self._verbose:
+            if not isinstance(event, WaitStatus | WaitDelay):
+                self.print_line(_format_event(event))
+        elif isinstance(event, WaitStatus):
+            self._update_wait(event)
+        elif isinstance(event, WaitDelay) and add_folder_paths(event.message) not in self._shown:
+            self.print_line(_format_event(event))  # There is no terminal, or it is too narrow for the reason.
+
+    def _update_wait(self, status: WaitStatus) -> None:
+        if self._goal:
+            self._update_step(add_folder_paths(status.message))
+        else:
+            self._wait_line = _format_event(status) if status.message else ""
+            self._show(self._wait_line)
 
     def _start_step(self, goal: str) -> None:
         self._goal, self._last, self._started_s = goal, "", time.monotonic()
@@ -110,7 +130,13 @@ class Progress:
     def _show(self, text: str) -> None:
         if self._terminal:
             columns = shutil.get_terminal_size().columns
-            click.echo("\r\x1b[K" + text[: columns - 1], err=True, nl=False)
+            self._shown = text.partition("\n")[0][: columns - 1]
+            click.echo("\r\x1b[K" + self._shown, err=True, nl=False)
 
     def _end(self, text: str) -> None:
-        click.echo(("\r\x1b[K" if self._terminal else "") + text, err=True)
+        click.echo(("\r\x1b[K" if self._shown else "") + text, err=True)
+        self._shown = ""
+
+
+def _format_event(event: ProgressEvent) -> str:
+    return f"{event.kind}: {add_folder_paths(event.message)}"

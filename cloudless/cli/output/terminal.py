@@ -29,11 +29,13 @@ class GuardedStream:
     """A wrapper for standard output or standard error that escapes control characters in text.
 
     Bytes that are written to `buffer` are not modified. If the reader of the pipe has exited, text is discarded and
-    `is_broken` is set.
+    `is_broken` is set. Other text first erases the progress line of `progress_stream`, which defaults to this stream.
     """
 
-    def __init__(self, stream: TextIO) -> None:
+    def __init__(self, stream: TextIO, progress_stream: GuardedStream | None = None) -> None:
         self.unguarded = stream
+        self._progress_stream = progress_stream or self
+        self._has_progress_line = False
         self.is_broken = False
 
     @property
@@ -62,11 +64,20 @@ class GuardedStream:
 
     def write_raw(self, text: str) -> int:
         """Write text directly to the underlying stream, without escaping control characters."""
+        if text.startswith(_REDRAW):
+            self._has_progress_line = text != _REDRAW and not text.endswith("\n")
+        elif text:
+            self._progress_stream.erase_progress_line()
         try:
             return self.unguarded.write(text)
         except BrokenPipeError:
             self.is_broken = True
             return len(text)
+
+    def erase_progress_line(self) -> None:
+        if self._has_progress_line:
+            self.write_raw(_REDRAW)
+            self.flush()
 
     def flush(self) -> None:
         try:
@@ -103,7 +114,8 @@ def echo_bytes(content: bytes) -> None:
 def guard_terminal() -> Iterator[None]:
     """Sanitize standard output and standard error while the `with` block runs."""
     original = sys.stdout, sys.stderr
-    sys.stdout, sys.stderr = GuardedStream(original[0]), GuardedStream(original[1])  # type: ignore[assignment]
+    stderr = GuardedStream(sys.stderr)
+    sys.stdout, sys.stderr = GuardedStream(sys.stdout, stderr), stderr  # type: ignore[assignment]
     try:
         yield
     finally:

@@ -14,7 +14,7 @@ from cloudless.client.api.stream import Stream
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.client.operations.volumes.volume_paths import resolve_path
-from cloudless.client.progress import ProgressHandler, reporting_to
+from cloudless.client.progress import ProgressHandler, reporting_to, select_public_events
 from cloudless.client.transport.cancellation import Canceled, CancelScope, on_cancel
 from cloudless.client.transport.grpc_startup import initialize_grpc
 from cloudless.client.transport.sync_client import Client
@@ -98,7 +98,8 @@ class Session:
                 raise UserError("the cluster connection is closed", hint="call `cloudless.connect()` again")
             self._scopes.add(scope)
         try:
-            with on_cancel(scope.cancel), scope.activate(), reporting_to(self._create_handler()):
+            handler = select_public_events(self._create_handler())
+            with on_cancel(scope.cancel), scope.activate(), reporting_to(handler):
                 yield self._connect()
         except (Canceled, ValueError) as error:  # gRPC raises ValueError if a call starts on a closed channel
             if not self._closed:

@@ -17,6 +17,7 @@ from cloudless.client.compose.observation import to_observed_project, to_observe
 from cloudless.client.compose.service_lifecycle import restart_workload, start_workload
 from cloudless.client.operations.polling import POLL_INTERVAL_S_MIN, wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.wait_reporter import FailureReason
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.operations.workloads.rollouts import (
     RolloutTarget,
@@ -175,7 +176,11 @@ class _StartupTracker:
         self._stop_if_blocked(pending)
         for name in set(pending) - self._waiting:
             missing[name] = self._causes.add_cause(missing[name], self._responses[name])
-        return not pending, None, {self.service_of[name]: to_compose_terms(missing[name]) for name in pending}
+        return not pending, None, {self.service_of[name]: self._to_reason(name, missing[name]) for name in pending}
+
+    def _to_reason(self, name: str, missing: str) -> str:
+        reason = to_compose_terms(missing)
+        return FailureReason(reason) if name in self.crashing else reason
 
     def _stop_if_blocked(self, pending: Sequence[str]) -> None:
         """Raise WaitTimeout if a service needs a user, unless this command can still start another service."""

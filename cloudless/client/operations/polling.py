@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, TypeVar
 
-from cloudless.client.progress import ProgressKind, report
+from cloudless.client.operations.wait_reporter import FailureReason, WaitReporter, format_reasons
 from cloudless.client.transport import cancellation
 from cloudless.errors import CommitUncertain, NotFound, Unavailable, WaitTimeout
 
@@ -24,9 +23,6 @@ _POLL_INTERVAL_S_MAX = 0.2
 _POLL_INTERVAL_FRACTION = 0.1
 """The poll interval as a fraction of the elapsed time, so short waits end promptly and long waits poll rarely."""
 _PROXY_START_S = 30.0
-REPEAT_PERIOD_S = 30.0
-"""The time after which a pending reason is reported again if it has returned, or if only its progress has changed."""
-_AMOUNT = re.compile(r":? [\d.]+(?: ?[kKMGT]?i?B)? of [\d.]+ ?[kKMGT]?i?B\b| (?:in|waiting) \d+ s\b")
 
 
 def wait_for(
@@ -39,62 +35,36 @@ def wait_for(
     """Call `poll` repeatedly until it reports completion, and return the value from the last call.
 
     `poll` returns (done, value, pending reason). The reason can be a mapping with one reason for each subject, such as
-    a service. Only new reasons are reported. An unavailable cluster or a write with an unknown outcome counts as a
+    a service. `WaitReporter` reports them. An unavailable cluster or a write with an unknown outcome counts as a
     pending reason. Raises WaitTimeout with the goal and the last reason.
 
     If `poll` is a long poll, `get_blocked_s` returns how long its last call waited for a change. That time counts
     toward the poll interval, which then only limits the request rate while changes are frequent.
     """
-    started_s, reporter = time.monotonic(), _ReasonReporter()
-    while True:
-        try:
-            done, value, missing = poll()
-        except (Unavailable, CommitUncertain) as error:
-            if isinstance(error, WaitTimeout) and error.needs_user:
-                raise
-            done, missing = False, error.message
-            reporter.unmute()  # The next reason shows that the cluster has recovered.
-        if done:
-            return value
-        waited_s = time.monotonic() - started_s
-        reasons = {"": missing} if isinstance(missing, str) else missing
-        if waited_s >= timeout_s:
-            state, _, subject = goal.partition(": ")  # for example, "deleted: default/web" or "running"
-            condition = f"{subject} to be {state}" if subject else f"the state '{state}'"
-            raise WaitTimeout(
-                f"timed out after {timeout_s:g} s while waiting for {condition}: {_format_reasons(reasons)}",
-                hint="the operation continues in the background; check again later",
-            )
-        reporter.report(reasons, waited_s)
-        interval_s = min(_POLL_INTERVAL_S_MAX, max(interval_min_s, waited_s * _POLL_INTERVAL_FRACTION))
-        cancellation.sleep(max(0.0, interval_s - get_blocked_s()))
-
-
-class _ReasonReporter:
-    """Reports the pending reasons of one wait, except those that are unchanged or were reported recently."""
-
-    def __init__(self) -> None:
-        self._last_reported: dict[str, str] = {}
-        self._muted_until_s: dict[tuple[str, str], float] = {}
-
-    def unmute(self) -> None:
-        self._muted_until_s.clear()
-
-    def report(self, reasons: Mapping[str, str], now_s: float) -> None:
-        new = {}
-        for subject, reason in reasons.items():
-            key = subject, _AMOUNT.sub("", reason)
-            if reason and reason != self._last_reported.get(subject) and now_s >= self._muted_until_s.get(key, 0.0):
-                new[subject], self._muted_until_s[key] = reason, now_s + REPEAT_PERIOD_S
-        self._last_reported = {
-            subject: text for subject, text in self._last_reported.items() if subject in reasons
-        } | new
-        if new:
-            report(_format_reasons(new), ProgressKind.WAITING)
-
-
-def _format_reasons(reasons: Mapping[str, str]) -> str:
-    return "; ".join(f"{subject}: {reason}" if subject else reason for subject, reason in reasons.items())
+    started_s = time.monotonic()
+    with closing(WaitReporter()) as reporter:
+        while True:
+            try:
+                done, value, missing = poll()
+            except (Unavailable, CommitUncertain) as error:
+                if isinstance(error, WaitTimeout) and error.needs_user:
+                    raise
+                done, missing = False, FailureReason(error.message)
+                reporter.unmute()  # The next reason shows that the cluster has recovered.
+            if done:
+                return value
+            waited_s = time.monotonic() - started_s
+            reasons = {"": missing} if isinstance(missing, str) else missing
+            if waited_s >= timeout_s:
+                state, _, subject = goal.partition(": ")  # for example, "deleted: default/web" or "running"
+                condition = f"{subject} to be {state}" if subject else f"the state '{state}'"
+                raise WaitTimeout(
+                    f"timed out after {timeout_s:g} s while waiting for {condition}: {format_reasons(reasons)}",
+                    hint="the operation continues in the background; check again later",
+                )
+            reporter.report(reasons, waited_s)
+            interval_s = min(_POLL_INTERVAL_S_MAX, max(interval_min_s, waited_s * _POLL_INTERVAL_FRACTION))
+            cancellation.sleep(max(0.0, interval_s - get_blocked_s()))
 
 
 def wait_deleted(client: Client, namespace: str, name: str, timeout_s: float) -> None:

@@ -368,6 +368,7 @@ def test_the_result_is_printed_in_the_requested_format(coordinator: FakeCoordina
     assert run(coordinator, *scale).stdout == "workload/team-b/web scaled to 2\n"
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_waiting_for_a_workload_ends_with_the_reason_why_not(coordinator: FakeCoordinator, monkeypatch) -> None:
     monkeypatch.setattr("cloudless.client.operations.polling.time", SimpleNamespace(monotonic=count(0, 0.1).__next__))
     summary = workload_pb2.WorkloadSummary(desired=2, running=1, updated=2)
@@ -656,6 +657,7 @@ def test_equal_digests_pass_and_different_ones_fail(coordinator: FakeCoordinator
         other.stop()
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_join_waits_until_the_member_is_a_voter(coordinator: FakeCoordinator) -> None:
     stages = iter([[], [(True, False)], [(True, True)], [(False, True)]])
 
@@ -847,6 +849,7 @@ def test_leave_asks_the_one_that_is_to_leave(coordinator: FakeCoordinator) -> No
         leaver.stop()
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_replace_explains_and_waits_until_it_is_done(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse())
     coordinator.answer(

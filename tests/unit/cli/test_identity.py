@@ -152,6 +152,7 @@ def test_authorities_are_shown_and_replaced(coordinator: FakeCoordinator) -> Non
     assert coordinator.requests[-1].leaf_lifetime_s == 7200
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_the_cluster_key_is_replaced_and_waited_for(coordinator: FakeCoordinator) -> None:
     wanted, distributing = objects_pb2.KEY_PHASE_WANTED, objects_pb2.KEY_PHASE_DISTRIBUTING
     phases = iter([wanted, distributing, distributing, objects_pb2.KEY_PHASE_DONE])

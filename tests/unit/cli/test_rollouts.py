@@ -28,6 +28,7 @@ def run(coordinator: FakeCoordinator, *words: str) -> Result:
     return CliRunner().invoke(cli, ["--coordinator", coordinator.address, "workload", *words])
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_apply_with_wait_reports_progress_and_succeeds(coordinator: FakeCoordinator, tmp_path: Any) -> None:
     manifest = tmp_path / "web.yaml"
     manifest.write_text("x")
@@ -117,6 +118,7 @@ def test_a_coordinator_of_before_does_not_say_how_long_tasks_have_been_ready(coo
     assert run(coordinator, "wait", "web").exit_code == 0
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_waiting_reports_what_blocks_the_rollout(coordinator: FakeCoordinator) -> None:
     held_up = rollout_of("PROGRESSING", updated=0)
     held_up.hindrances.append("1 task has no node: there is no node")
@@ -144,6 +146,7 @@ def job(condition: str = "ON_FAILURE", **counts: Any) -> pb.GetRolloutResponse:
     return pb.GetRolloutResponse(workload=pb.Workload(record=record, summary=pb.WorkloadSummary(desired=3, **counts)))
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_a_job_can_be_waited_for_until_all_its_tasks_have_ended_well(coordinator: FakeCoordinator) -> None:
     steps = iter([job(active=2, running=2, completed=1), job(completed=3, state="COMPLETED")])
     coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda _: next(steps))
@@ -240,6 +243,7 @@ def test_history_and_diff_show_what_was_before(coordinator: FakeCoordinator) -> 
     assert run(coordinator, "diff", "web", "--from", "9").exit_code == 4
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_the_coordinators_outcome_overrides_the_task_counts(coordinator: FakeCoordinator) -> None:
     pending, failed = rollout_of("COMPLETED"), rollout_of("COMPLETED")
     pending.outcome.CopyFrom(pb.RolloutOutcome(state="pending", message="a new kind of wait", generation=2))
@@ -252,6 +256,7 @@ def test_the_coordinators_outcome_overrides_the_task_counts(coordinator: FakeCoo
     assert [request.generation for request in coordinator.requests] == [0, 2]
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_a_scale_down_waits_for_surplus_tasks_with_an_older_coordinator(coordinator: FakeCoordinator) -> None:
     stopped = rollout_of(desired=0, active=0, running=0, ready=0, updated=0)
     steps = iter([rollout_of(desired=0, active=1, running=1, ready=1, updated=1), stopped, stopped])

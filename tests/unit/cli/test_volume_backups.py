@@ -113,6 +113,7 @@ def test_a_restore_ends_at_the_given_fraction_and_repeats_its_mismatches(coordin
 
 
 @pytest.mark.parametrize("error", ["", "the target is full"])
+@pytest.mark.usefixtures("_print_every_wait")
 def test_run_waits_for_the_result_of_its_own_request(coordinator, run, error):
     answer(coordinator, rpc.RUN_VOLUME_BACKUP, request_number=2)
     states = [{"completed": 1, "error": "earlier", "phase": "uploading"}, {"completed": 2, "error": error}]

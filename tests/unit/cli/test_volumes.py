@@ -107,6 +107,7 @@ def test_deleting_a_workload_or_draining_a_node_reports_its_volumes(coordinator)
     assert "cloudless volume move db.data.0 --to NODE" in told
 
 
+@pytest.mark.usefixtures("_print_every_wait")
 def test_a_volume_is_moved_and_waited_for_until_it_is_there_or_has_failed(coordinator):
     moving, there, failed = (volume_pb2.PersistentVolume() for _ in range(3))
     for volume in (moving, there, failed):

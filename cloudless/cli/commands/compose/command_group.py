@@ -14,6 +14,7 @@ from cloudless.cli.commands.compose.docker_options import (
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.compose_project import build_project_options
 from cloudless.cli.options.global_options import build_options
+from cloudless.cli.options.verbosity import verbose_option
 
 _PACKAGE = "cloudless.cli.commands.compose"
 _LAZY = {
@@ -78,6 +79,7 @@ def _print_version(ctx: click.Context, _: click.Parameter, requested: bool) -> N
     ],
 )
 @click.option("--version", "-v", is_flag=True, is_eager=True, expose_value=False, hidden=True, callback=_print_version)
+@verbose_option
 def compose() -> None:
     """Run a Compose project on the cluster.
 

@@ -21,6 +21,7 @@ from cloudless.cli.commands.compose.secrets_option import secrets_option
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.help import ExpertOption
+from cloudless.cli.options.verbosity import verbose_option
 from cloudless.cli.options.volume_backups import parse_at_ms
 
 if TYPE_CHECKING:
@@ -112,6 +113,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @yes_option
 @wait_option
+@verbose_option
 def up(detach: bool, dry_run: bool, **params: Any) -> None:
     """Build, push and start the services, then follow their logs.
 

@@ -15,7 +15,7 @@ from click.core import ParameterSource
 from cloudless.cli.options.client_options import Options
 
 IGNORED_OPTIONS: Mapping[str, str] = {
-    "compose": "--all-resources --parallel= --progress= --verbose",
+    "compose": "--all-resources --parallel= --progress=",
     "build": "--compress --force-rm --no-rm --parallel --progress=",
     "ps": "--no-trunc --orphans",
     "pull": "--ignore-buildable --no-parallel --parallel --quiet -q",

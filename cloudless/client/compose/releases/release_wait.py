@@ -14,6 +14,7 @@ from cloudless.client.compose.releases.history import describe_outages, format_s
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.wait_reporter import FailureReason
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
@@ -101,6 +102,7 @@ class ReleaseWait:
         reason = "; ".join(filter(None, (self._release.reason, *rollback.notes)))
         if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
             reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
+            return is_decided, None, FailureReason(to_compose_terms(reason))
         return is_decided, None, to_compose_terms(reason) or f"release {self._number} is being monitored"
 
     def _build_timeout_hint(self, error: WaitTimeout) -> str:

@@ -4,10 +4,13 @@ import pytest
 
 from cloudless.client.compose import service_startup
 from cloudless.client.compose.crash_watch import CrashWatch
+from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport import rpc_catalog
+from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1 import objects_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import hold, service
+from tests.unit.cli.compose.projects import hold, service, write
+from tests.waiting import NEVER_S
 
 
 def start(coordinator, condition, crashing):
@@ -145,3 +148,21 @@ def test_the_wait_ends_when_the_remaining_services_depend_on_a_failed_service(co
     assert (done.exit_code, "timed out" in done.stderr) == (10, False)
     assert "shop/web cannot start because these dependencies failed: redis" in done.stderr
     assert all(cause in done.stderr for cause in failure.values())
+
+
+@pytest.mark.parametrize(
+    ("command", "is_printed"),
+    [("up", False), ("up --verbose", True), ("compose up -d --verbose", True), ("compose --verbose up -d", True)],
+)
+def test_up_prints_an_ordinary_wait_only_with_verbose(coordinator, monkeypatch, command, is_printed):
+    def deploy(*_):
+        polls = iter([(False, {}, {"web": "starting"}), (True, {}, "")])
+        wait_for(polls.__next__, NEVER_S, "running")
+        raise RolloutFailed("web has failed")
+
+    monkeypatch.setattr("cloudless.client.compose.up.deploy_project", deploy)
+    write({"web": {"image": "nginx"}})
+    hold(coordinator)
+    done = run(coordinator, *command.split())
+    assert "error: web has failed" in done.stderr
+    assert ("waiting: web: starting" in done.stderr) is is_printed
