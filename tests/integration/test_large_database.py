@@ -54,7 +54,7 @@ def test_a_large_database_is_protected_with_the_defaults_and_restored_to_a_secon
     (tmp_path / "backups").mkdir()
     output = run(shell, "protect", "-y", "--backup-to", tmp_path / "backups", "--save-key", tmp_path / "key")
     assert "Each backup pauses the database" in output
-    assert "can be restored to any second" in output
+    assert "can be restored to any second" in run(shell, "protect", "--check")
     assert shell.tasks() == tasks
 
     query(shell, "INSERT INTO t VALUES (1)")

@@ -216,7 +216,7 @@ def test_the_documented_bucket_survives_an_intruder_and_returns_deleted_rows(tmp
             start_original(original, tmp_path)
             settings = {"s3_endpoint": bucket.endpoint, "credentials": bucket.credentials}
             set_target(original.client(), "offsite", bucket.url, settings)
-            summary = must(run_cli(original, "protect", "default", "--key-file", tmp_path / "key", "-y"))
+            summary = must(run_cli(original, "protect", "default", "--key-file", tmp_path / "key", "-y", "--verbose"))
             assert "cannot delete the file versions" in summary
             before_ms = time.time_ns() // 1_000_000
             run_in_db(original, ": > /mnt/rows")

@@ -24,6 +24,7 @@ _ADVICE = (
     "Store the recovery key outside the cluster now, for example in a password manager. It is not shown again. "
     "If you lose the cluster, you cannot restore any backup without the key."
 )
+_BRIEF_ADVICE = "Store it outside the cluster now. It is not shown again."
 
 
 def show_result_with_key(
@@ -47,7 +48,7 @@ def show_result_with_key(
         document = {**document, "recoveryKey": key}
     show_result(options, lines, document)
     if key and (key_file is not None or not _is_output_discarded()):
-        _confirm_delivery(client, key, key_file)
+        _confirm_delivery(client, key, key_file, _ADVICE)
     elif is_pending:
         warn(KEY_PENDING_WARNING)
     elif key_file is not None:
@@ -67,7 +68,7 @@ def require_key_destination(client: Client, options: Options, key_file: Path | N
         raise UserError(f"cannot create {key_file}, because its directory is missing or not writable", hint=hint)
 
 
-def deliver_key(client: Client, key_file: Path | None) -> None:
+def deliver_key(client: Client, key_file: Path | None, *, is_brief: bool) -> None:
     """Deliver a pending key before a command continues. An interrupted attempt may have written the file already."""
     if not (key := fetch_recovery_key(client)):
         return warn("another admin has received the recovery key in the meantime")
@@ -78,7 +79,7 @@ def deliver_key(client: Client, key_file: Path | None) -> None:
             raise BackupError("the recovery key cannot be printed, because the output is closed", hint="add --key-file")
     elif not _contains_key(key_file, key):
         _write_key(key_file, key)
-    _confirm_delivery(client, key, key_file)
+    _confirm_delivery(client, key, key_file, _BRIEF_ADVICE if is_brief else _ADVICE)
 
 
 def create_key_file(path: Path, key: str) -> None:
@@ -97,8 +98,8 @@ def warn_about_key_location(key_file: Path) -> Iterator[str]:
             return
 
 
-def _confirm_delivery(client: Client, key: str, key_file: Path | None) -> None:
-    click.echo(f"The recovery key was written to {key_file}. {_ADVICE}" if key_file else _ADVICE, err=True)
+def _confirm_delivery(client: Client, key: str, key_file: Path | None, advice: str) -> None:
+    click.echo(f"The recovery key was written to {key_file}. {advice}" if key_file else advice, err=True)
     confirm_recovery_key(client, key)
 
 

@@ -25,10 +25,12 @@ class FailureOutcome:
     survives: str
     details: tuple[str, ...]
     hosts: tuple[str, ...] = ()
+    reason_count: int = 0
 
 
 def build_outcome(kind: str, title: str, findings: Iterable[Finding]) -> FailureOutcome:
     """The worst finding determines the result and is listed first. There must be at least one finding."""
     ordered = sorted(dict.fromkeys(findings), key=lambda finding: _WORST_FIRST.index(finding[0]))
     details = tuple(add_folder_paths(text) for _, text in ordered)
-    return FailureOutcome(kind=kind, title=title, survives=ordered[0][0], details=details)
+    reason_count = sum(result != YES for result, _ in ordered)
+    return FailureOutcome(kind=kind, title=title, survives=ordered[0][0], details=details, reason_count=reason_count)

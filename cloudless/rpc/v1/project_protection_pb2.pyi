@@ -313,11 +313,14 @@ class FailureOutcome(_message.Message):
     SURVIVES_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
     HOSTS_FIELD_NUMBER: _builtins.int
+    REASON_COUNT_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """"crash", "host" or "all-hosts"."""
     title: _builtins.str
     survives: _builtins.str
     """"yes", "partly", "unknown" or "no"."""
+    reason_count: _builtins.int
+    """The number of leading `details` that are reasons for a result other than "yes". Since 0.14."""
     @_builtins.property
     def details(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -332,10 +335,11 @@ class FailureOutcome(_message.Message):
         survives: _builtins.str = ...,
         details: _abc.Iterable[_builtins.str] | None = ...,
         hosts: _abc.Iterable[_builtins.str] | None = ...,
+        reason_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "hosts", b"hosts", "kind", b"kind", "survives", b"survives", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "hosts", b"hosts", "kind", b"kind", "reason_count", b"reason_count", "survives", b"survives", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,11 +1,13 @@
-"""The order of the steps of `protect`, and the conditions under which `volume cleanup` deletes a copy."""
+"""The steps and the output of `protect`, and the conditions under which `volume cleanup` deletes a copy."""
 
 import json
+from dataclasses import asdict, replace
 from types import SimpleNamespace
 
 import pytest
 
 from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.core.protection.outcomes import build_outcome
 from cloudless.core.text.schedules import describe_cron
 from cloudless.rpc.v1 import (
     node_pb2,
@@ -235,7 +237,7 @@ def test_a_cleanup_stops_if_the_primary_fails_during_the_confirmation(cluster, m
 def test_the_output_has_the_schedule_and_ends_with_the_recovery_command(cluster):
     cluster.responses["LIST_BACKUP_TARGETS"].targets.add(name="shop", url=URL, s3_endpoint="https://s3.example.com")
     cluster.responses["PROTECT_PROJECT"].backup_schedules["db"] = describe_cron("0 3 * * *", "")
-    text = protect(cluster, "-y").stderr
+    text = protect(cluster, "-y", "--verbose").stderr
     assert "once a day at 03:00 UTC: db" in text
     command, reminder, _ = text.splitlines()[-3:]
     assert command.startswith("  AWS_ENDPOINT_URL=https://s3.example.com ")
@@ -278,3 +280,101 @@ def test_a_later_run_waits_for_a_pending_stream(cluster, flags, activity):
     result = protect(cluster, "-y", "--wait-timeout", "0.2", *flags)
     assert result.exit_code != 0
     assert activity in result.stderr
+
+
+SHOP_VOLUMES = {"backups": "backup", "db-data": "db", "uploads": "web"}
+REPLAY = "a failover replays the log of db-data, so the database can be newer than other volumes, such as uploads"
+SHOP_RISKS = [
+    REPLAY,
+    "a compromised server could destroy the backups in target shop, unless the storage keeps its own snapshots; "
+    "see docs/guides/backups.md#protect-backups-from-an-intruder",
+    "an outage of all hosts sends no notification; run `cloudless notify add NAME URL --heartbeat`",
+    "DNS records that point to a lost host are not changed; use `cloudless dns add` or a load balancer",
+    "files that a container writes outside its volumes are lost with the container",
+]
+
+
+def add_outcome(cluster, kind, title, findings, hosts=()):
+    outcome = replace(build_outcome(kind, title, findings), hosts=hosts)
+    return cluster.responses["CHECK_PROTECTION"].failures.add(**asdict(outcome))
+
+
+@pytest.fixture
+def shop(cluster, tmp_path, monkeypatch):
+    """A project with PostgreSQL and three volumes on three hosts, before its first `protect`."""
+    monkeypatch.chdir(tmp_path)
+    cluster.responses["PROTECT_PROJECT"] = project_protection_pb2.ProtectProjectResponse(
+        standbys=[
+            {"volumes": [volume], "action": "protect", "restarted_workloads": [service]}
+            for volume, service in SHOP_VOLUMES.items()
+        ],
+        backup_volumes=SHOP_VOLUMES,
+        backup_schedules=dict.fromkeys(SHOP_VOLUMES, "once an hour"),
+        databases=[{"volume": "db-data", "failover_note": REPLAY}],
+        is_first_run=True,
+        interval_s=10,
+        max_loss_s=84,
+        downtime_s=30,
+        stop_after_s=15,
+    )
+    cluster.responses["LIST_BACKUP_TARGETS"].targets.add(name="shop", url=URL)
+    cluster.responses["LIST_VOLUMES"].volumes[0].standby.group.extend(SHOP_VOLUMES)
+    cluster.responses["CHECK_PROTECTION"].unprotected[:] = SHOP_RISKS
+    add_outcome(cluster, "crash", "Crash of a service", [("yes", "every service restarts automatically")])
+    add_outcome(cluster, "host", "Loss of h1 or h2", [("yes", "no service is interrupted")], ("h1", "h2"))
+    add_outcome(cluster, "host", "Loss of h3", [("yes", "these services restart on other hosts: db")], ("h3",))
+    add_outcome(cluster, "all-hosts", "Loss of all hosts", [("yes", "target shop has the volumes")])
+    return cluster
+
+
+def test_the_first_run_fits_on_a_screen(shop):
+    result = protect(shop, "-y", "--save-key", "recovery.key")
+    lines = [line for line in result.output.splitlines() if not line.startswith("  ✓ ")]
+    assert result.exit_code == 0
+    assert len(lines) <= 34
+    assert max(map(len, lines)) <= 120
+    text = " ".join(result.output.split())
+    for fact in (
+        "restart once, while their data moves to Btrfs: backup, db, web",
+        "role cloudless_wal",
+        "throughput can drop",
+        "yes Loss of h1 or h2 or h3",
+        *SHOP_RISKS,
+        f"cluster create --restore {URL} --key-file recovery.key",
+        "The recovery key is in recovery.key",
+    ):
+        assert fact in text
+
+
+@pytest.mark.parametrize("survives", ["no", "partly", "unknown"])
+def test_the_brief_result_has_every_reason_for_a_result_other_than_yes(shop, survives):
+    findings = [("yes", "a routine detail"), (survives, "the first reason"), ("unknown", "the second reason")]
+    add_outcome(shop, "host", "Loss of h4", findings, ("h4",))
+    text = " ".join(protect(shop, "-y").stdout.split())
+    assert f"{survives} Loss of h4 the first reason the second reason Not protected:" in text
+
+
+def test_all_details_of_a_failure_are_shown_if_an_older_coordinator_does_not_count_the_reasons(shop):
+    add_outcome(shop, "host", "Loss of h4", [("no", "a reason"), ("yes", "a detail")], ("h4",)).reason_count = 0
+    assert "no Loss of h4 a reason a detail" in " ".join(protect(shop, "-y").stdout.split())
+
+
+def test_verbose_prints_the_plan_of_a_dry_run_and_the_summary_of_a_check(shop):
+    plan = protect(shop, "--dry-run", "--save-key", "key").stdout
+    summary = run(shop.fake, "protect", "shop", "--check").stdout
+    result = protect(shop, "-y", "--save-key", "key", "--verbose")
+    assert "pg_hba.conf: host replication" in plan
+    assert "no service is interrupted" in summary
+    assert plan in result.stderr
+    assert result.stdout == summary
+
+
+def test_the_json_result_has_all_details_and_no_field_of_the_brief_summary(shop):
+    document = json.loads(protect(shop, "-y", "--save-key", "key", "-o", "json").stdout)
+    assert document["failures"][2] == {
+        "kind": "host",
+        "title": "Loss of h3",
+        "survives": "yes",
+        "details": ["these services restart on other hosts: db"],
+        "hosts": ["h3"],
+    }

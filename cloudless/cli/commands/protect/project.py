@@ -13,6 +13,7 @@ from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
 from cloudless.cli.options.unsupported_options import is_given, no_names
+from cloudless.cli.options.verbosity import verbose_option
 from cloudless.cli.options.write_options import plan_only_option
 
 _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "pitr", "dry_run")
@@ -57,6 +58,7 @@ def _parse_window(context: click.Context, option: click.Parameter, text: str | N
 @click.option("--check", is_flag=True, help="Only show what the project survives now.")
 @plan_only_option
 @yes_option
+@verbose_option
 @target_options
 @click.option(
     "--wait-timeout", default=86400.0, metavar="SECONDS", help="Maximum time for each step. Default: one day."
@@ -70,7 +72,7 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
 
     For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, pass --ssh-key-file.
     """
-    from cloudless.cli.commands.protect.views import show_summary
+    from cloudless.cli.commands.protect.result_view import show_summary
     from cloudless.client.operations.protection.planning import check_protection
 
     if not check:
@@ -81,11 +83,12 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
     namespace = select_namespace(project, is_change=False)
     options = current()
     with options.client() as client:
-        show_summary(options, namespace, check_protection(client, namespace, read=options.read()))
+        show_summary(options, namespace, check_protection(client, namespace, read=options.read()), is_brief=False)
 
 
 def _set_up(namespace: str, flags: dict[str, Any]) -> None:
-    from cloudless.cli.commands.protect.views import describe_next_step, describe_recovery, show_plan, show_summary
+    from cloudless.cli.commands.protect.plan_view import show_plan
+    from cloudless.cli.commands.protect.result_view import describe_next_step, describe_recovery, show_summary
     from cloudless.cli.interaction.recovery_key import deliver_key, require_key_destination
     from cloudless.client.operations.backups.volumes.targets import list_targets
     from cloudless.client.operations.protection import steps
@@ -93,6 +96,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.client.operations.protection.planning import check_protection, plan_project
 
     options, key_file = current(), flags["key_file"]
+    is_brief = not options.verbose
     with options.client() as client:
         plan = plan_project(
             client,
@@ -116,12 +120,12 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
         if target_settings is not None:
             steps.add_target(client, plan, target_settings)
         if not plan.proposal.recovery_key_saved:
-            deliver_key(client, key_file)
+            deliver_key(client, key_file, is_brief=is_brief)
         steps.protect_project(client, plan, flags["wait_timeout"])
         click.echo(err=True)
-        show_summary(options, namespace, check_protection(client, namespace))
+        show_summary(options, namespace, check_protection(client, namespace), is_brief=is_brief)
         target = next((other for other in list_targets(client) if other.name == plan.target), None)
     written_key = None if plan.proposal.recovery_key_saved else key_file
     recovery = describe_recovery(target, written_key, flags) if target is not None else []
-    for line in ("", *recovery, *describe_next_step(plan, key_file)):
+    for line in ("", *recovery, *describe_next_step(plan, key_file, is_brief=is_brief)):
         click.echo(line, err=True)

@@ -1,0 +1,99 @@
+"""Print what a project survives, and how to recover it.
+
+The brief summary omits only the details that are no reason for a "no", "partly" or "unknown".
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from cloudless.cli.interaction.recovery_key import warn_about_key_location
+from cloudless.cli.options.client_options import Options
+from cloudless.cli.output.formats import show_result
+from cloudless.cli.output.serialization import to_plain
+from cloudless.cli.output.wrapping import wrap_line
+from cloudless.client.operations.protection.planning import ProjectPlan
+from cloudless.core.protection.outcomes import YES
+from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, FailureOutcome
+from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
+
+_DETAIL_INDENT = " " * 13
+
+
+def show_summary(options: Options, namespace: str, summary: CheckProtectionResponse, *, is_brief: bool) -> None:
+    lines = _format_brief_summary(summary) if is_brief else _format_full_summary(summary)
+    document = {"project": namespace} | to_plain(summary)
+    for failure in document["failures"]:
+        del failure["reasonCount"]  # It only selects the lines of the brief summary.
+    show_result(options, [f"What project {namespace} survives:", *lines], document)
+
+
+def _format_full_summary(summary: CheckProtectionResponse) -> Iterator[str]:
+    for failure in summary.failures:
+        yield f"  {failure.survives:<9}{failure.title}"
+        yield from (_DETAIL_INDENT + detail for detail in failure.details)
+    yield ""
+    yield "Not protected:"
+    yield from (f"  - {risk}" for risk in summary.unprotected)
+
+
+def _format_brief_summary(summary: CheckProtectionResponse) -> Iterator[str]:
+    groups: dict[tuple[str, str, tuple[str, ...]], list[FailureOutcome]] = {}
+    for failure in summary.failures:
+        groups.setdefault((failure.kind, failure.survives, _list_reasons(failure)), []).append(failure)
+    for (_, survives, reasons), failures in groups.items():
+        yield from wrap_line(f"  {survives:<9}", _join_titles(failures))
+        for reason in reasons:
+            yield from wrap_line(_DETAIL_INDENT, reason)
+    yield "Not protected:"
+    for risk in summary.unprotected:
+        yield from wrap_line("  - ", risk)
+
+
+def _list_reasons(failure: FailureOutcome) -> tuple[str, ...]:
+    """An older coordinator does not count the reasons, so any of its details can be one."""
+    if failure.survives == YES:
+        return ()
+    return tuple(failure.details[: failure.reason_count or None])
+
+
+def _join_titles(failures: list[FailureOutcome]) -> str:
+    if len(failures) == 1:
+        return failures[0].title
+    hosts = sorted(host for failure in failures for host in failure.hosts)
+    return f"Loss of {' or '.join(hosts)}"
+
+
+def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Mapping[str, Any]) -> list[str]:
+    arguments = shlex.join(["--restore", target.url, "--key-file", str(key_file or "KEY_FILE")])
+    variables, credentials = {}, ""
+    if target.url.startswith("s3://"):
+        variables = {
+            "AWS_ENDPOINT_URL": target.s3_endpoint,
+            "AWS_REGION": flags["region"],
+            "AWS_CA_BUNDLE": flags["ca_file"],
+        }
+        credentials = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and "
+    elif target.url.startswith("sftp://"):
+        variables = {"SFTP_KEY_FILE": flags["ssh_key_file"] or "SSH_KEY_FILE"}
+    prefix = "".join(f"{name}={shlex.quote(value)} " for name, value in variables.items() if value)
+    note = "" if key_file else " (KEY_FILE contains the recovery key)"
+    command = f"{prefix}cloudless cluster create {arguments} USER@HOST..."
+    return [f"To recover on new hosts, {credentials}run this command{note}:", f"  {command}"]
+
+
+def describe_next_step(plan: ProjectPlan, key_file: Path | None, *, is_brief: bool) -> list[str]:
+    check = f"run `cloudless protect {plan.namespace} --check`"
+    if plan.proposal.recovery_key_saved:
+        return [f"Next: {check} after you change the project or the cluster."]
+    store = "Next: store the key, this command and the credentials in a password manager."
+    advice = [store, f"For all details, {check}."] if is_brief else [f"{store} To check again, {check}."]
+    location = f"is in {key_file}" if key_file else 'is printed above, in the line that starts with "Recovery key:"'
+    return [
+        f"The recovery key {location}. A recovery is impossible without it.",
+        *(warn_about_key_location(key_file) if key_file else ()),
+        *advice,
+    ]
