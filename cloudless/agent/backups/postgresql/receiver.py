@@ -7,7 +7,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import aclosing, suppress
+from contextlib import ExitStack, aclosing, suppress
 from pathlib import Path
 
 from cloudless.agent.backups.postgresql.programs import Program, ProgramRunner
@@ -21,6 +21,8 @@ SILENCE_TIMEOUT_S = 20.0
 """The server sends a keepalive message every few seconds."""
 STREAMING_AFTER_S = 2.0
 """A rejected connection ends within this time."""
+HANDSHAKE_BYTES_MAX = 16_384
+"""A server that has sent more is sending its log. If it is idle, its next message can take ten seconds."""
 SPACE_CHECK_PERIOD_S = 1.0
 LEASE_S = 3_600.0
 _SOCKET_NAME = ".s.PGSQL.5432"
@@ -108,16 +110,23 @@ class WalReceiver:
 
     async def _forward(self, responses: AsyncIterator[ForwardPortResponse], writer: asyncio.StreamWriter) -> None:
         loop = asyncio.get_running_loop()
-        started_at_s = loop.time()
-        async with asyncio.timeout(SILENCE_TIMEOUT_S) as timeout:
-            async for response in responses:
-                if response.end_of_data or writer.is_closing():
-                    return
-                timeout.reschedule(loop.time() + SILENCE_TIMEOUT_S)
-                writer.write(response.data)
-                await writer.drain()
-                if loop.time() - started_at_s > STREAMING_AFTER_S:
-                    self.is_streaming, self.error = True, ""
+        accepted_at_s, received_bytes = loop.time() + STREAMING_AFTER_S, 0
+        with ExitStack() as timers:
+            async with asyncio.timeout(SILENCE_TIMEOUT_S) as timeout:
+                async for response in responses:
+                    if response.end_of_data or writer.is_closing():
+                        return
+                    timeout.reschedule(loop.time() + SILENCE_TIMEOUT_S)
+                    writer.write(response.data)
+                    await writer.drain()
+                    if loop.time() > accepted_at_s:
+                        self._mark_streaming()
+                    elif received_bytes <= HANDSHAKE_BYTES_MAX < received_bytes + len(response.data):
+                        timers.callback(loop.call_at(accepted_at_s, self._mark_streaming).cancel)
+                    received_bytes += len(response.data)
+
+    def _mark_streaming(self) -> None:
+        self.is_streaming, self.error = True, ""
 
 
 async def _read_requests(
