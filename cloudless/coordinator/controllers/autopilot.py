@@ -114,16 +114,19 @@ class Autopilot:
         self._pending_drop = None
         self._dropped.extend(stored.dropped_member_ids)
         stop_listening = self._replica.listen(self._on_applied)
+        is_idle = False
         try:
             while True:
                 self._wake.clear()
                 delay_s = BUSY_PERIOD_S
                 try:
+                    await self._members.refresh(only_after_changes=is_idle)
                     delay_s = await self._reconcile(term, committer)
                 except (Fenced, LeaseLost):
                     raise
                 except CloudlessError as error:
                     logger.debug("membership step postponed: {}", error)
+                is_idle = delay_s > BUSY_PERIOD_S
                 await wait_for_event(self._wake, delay_s)
         finally:
             stop_listening()
@@ -134,7 +137,6 @@ class Autopilot:
 
     async def _reconcile(self, term: int, committer: Committer) -> float:
         """Make at most one change to the etcd membership. Return the number of seconds until the next check."""
-        await self._members.refresh(only_after_changes=True)
         await self._resolve_pending_drop(committer)
         config = autopilot_of(self._replica.machine)
         observed = await self._observe()
