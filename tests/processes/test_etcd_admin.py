@@ -24,6 +24,7 @@ from cloudless.adapters.etcd.admin_client import (
     ReconfigurationUnsafe,
     TooManyLearners,
 )
+from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.supervisor import MemberSupervisor, Phase
 from cloudless.errors import CommitUncertain, MemberRemoved, StoreTimeout, Unavailable
@@ -127,6 +128,13 @@ async def test_three_members_form_one_cluster_and_move_leadership(binary: EtcdBi
         for number in range(20):
             await put(nodes[number % 3], f"key-{number}")
         statuses = [await node.admin.status() for node in nodes]
+        store = EtcdStore(nodes[0].admin.endpoint.partition("://")[2])
+        polled = await store.read_member_status()
+        await store.close()
+        assert (polled.member_id, polled.version) == (statuses[0].member_id, statuses[0].version)
+        assert polled.raft_index >= polled.raft_applied_index >= statuses[0].raft_applied_index > 0
+        assert polled.db_size_bytes >= polled.db_in_use_bytes > 0
+        assert polled.leader_id in {member.id for member in members}
         assert len({status.cluster_id for status in statuses}) == 1
         assert {status.member_id for status in statuses} == {member.id for member in members}
         assert len({status.leader_id for status in statuses} - {0}) == 1

@@ -51,7 +51,7 @@ class WriteProbe:
     async def run(self) -> None:
         previous_error = ""
         while True:
-            await self._clock.sleep(CONFIRMATION_DELAY_S if previous_error else PERIOD_S)
+            await self._clock.sleep(CONFIRMATION_DELAY_S if previous_error else self._compute_delay_s())
             writing = asyncio.get_running_loop().run_in_executor(self._thread, self._try_write)
             if not await _wait_for_write(writing):
                 self._report(f"has not completed a write within {TIMEOUT_S} seconds", TIMEOUT_S)
@@ -59,6 +59,10 @@ class WriteProbe:
             if previous_error or self.failure:
                 self._report(error, CONFIRMATION_DELAY_S)
             previous_error = error
+
+    def _compute_delay_s(self) -> float:
+        """All probes write at the same time, so that they share one commit of the file system's journal."""
+        return PERIOD_S - self._clock.monotonic_s() % PERIOD_S
 
     def _report(self, symptom: str, unwritable_s: float) -> None:
         first = self.failure or WriteFailure(symptom, self._clock.wall_ms(), round(unwritable_s * 1000))

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.coordinators.assignments import AssignmentGate
+from cloudless.agent.coordinators.fence_lease_file import FenceLeaseFile
 from cloudless.agent.coordinators.fence_monitor import FenceMonitor
 from cloudless.agent.network.component_interface import NetworkParts
 from cloudless.agent.state.journal import AgentState
@@ -37,8 +38,11 @@ class SlowJournal:
 class FencedAgent(Agent):
     def __init__(self, directory, machine, journal, boot_id):
         super().__init__(directory, machine, journal)
-        gate = AssignmentGate(journal.head, journal, "n1")
-        self.fences = self.runner.fences = FenceMonitor(gate, self.runner, CLOCK, boot_id, self._send_deadlines)
+        gate = self.gate = AssignmentGate(journal.head, journal, "n1")
+        gate.feature_level = "0.14"
+        self.lease_file = FenceLeaseFile(directory / "run" / "key")
+        self.fences = FenceMonitor(gate, self.runner, CLOCK, boot_id, self._send_deadlines, self.lease_file)
+        self.runner.fences = self.fences
         self.deadlines, self.has_watchdog = [], True
 
     async def _send_deadlines(self, deadlines):
@@ -126,10 +130,15 @@ async def test_a_renewal_does_not_extend_the_deadline_of_an_expired_attempt(tmp_
         assert agent.deadlines == expired
 
 
+@pytest.mark.parametrize("cause", ["", "feature level", "no tmpfs"])
 @virtually
-async def test_a_short_restart_of_the_agent_stops_nothing(tmp_path):
+async def test_a_short_restart_of_the_agent_stops_nothing(tmp_path, cause):
+    if cause == "no tmpfs":
+        (tmp_path / "run").touch()
     async with run_agent(tmp_path) as first:
+        first.gate.feature_level = "0.13" if cause == "feature level" else "0.14"
         await first.stay_in_contact(60)
+        assert bool(first.journal.head.fence_lease.boot_id) is bool(cause)
     async with run_agent(tmp_path, previous=first) as agent:
         await CLOCK.sleep(10)
         agent.assign(DB)

@@ -58,7 +58,7 @@ async def test_a_write_that_hangs_and_then_fails_does_not_clear_the_fault(monkey
         raise OSError(errno.EIO, "Input/output error")
 
     resumed = threading.Event()
-    monkeypatch.setattr(write_probe, "PERIOD_S", 0)
+    monkeypatch.setattr(write_probe, "PERIOD_S", 0.001)
     monkeypatch.setattr(write_probe, "TIMEOUT_S", 0)
     probe = write_probe.WriteProbe(fail_late, SystemClock(), lambda: None)
     async with running(probe.run()):

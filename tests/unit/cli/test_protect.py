@@ -130,6 +130,26 @@ def test_dependents_restart_only_after_their_dependency_is_ready(cluster):
     assert cluster.written["PROTECT_VOLUME"].name == "db"
 
 
+@pytest.mark.parametrize("has_standby", [True, False])
+def test_a_first_run_starts_streaming_with_the_conversion_and_finishes_last(cluster, has_standby):
+    plan = cluster.responses["PROTECT_PROJECT"]
+    plan.MergeFrom(type(plan)(is_first_run=True, supports_steps=True, supports_wal=True, databases=[{"volume": "db"}]))
+    plan.standbys[0].action = "protect" if has_standby else "skip"
+    requests = []
+
+    def record(request):
+        if not request.dry_run:
+            requests.append((request.has_more_steps, bool(request.wal_window_s), "PROTECT_VOLUME" in cluster.written))
+        return plan
+
+    cluster.fake.answer(rpc.PROTECT_PROJECT, record)
+    assert protect(cluster, "-y").exit_code == 0
+    if has_standby:
+        assert requests == [(True, False, False), (True, True, True), (False, True, True)]
+    else:
+        assert requests == [(True, True, False), (False, True, False)]
+
+
 def test_a_failed_verification_converts_nothing(cluster):
     cluster.responses["LIST_VOLUME_BACKUPS"].repositories[0].repository.verification.error = "corrupt"
     assert protect(cluster, "-y").exit_code == 9

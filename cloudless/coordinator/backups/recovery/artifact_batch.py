@@ -14,8 +14,10 @@ from pathlib import Path
 
 from cloudless.adapters.restic.repository import Repository
 from cloudless.coordinator.backups.recovery.staging import keep_only
-from cloudless.core.backups.recovery.target_layout import ARTIFACT_DIR, format_artifact_tags
+from cloudless.core.artifacts.index_encoding import digest_of
+from cloudless.core.backups.recovery.target_layout import ARTIFACT_DIR, INDEX_FILE, format_artifact_tags
 from cloudless.core.model import ArtifactVersion
+from cloudless.errors import BackupVerificationFailed
 from cloudless.offline.backup_verification import require_free_space
 
 
@@ -34,22 +36,24 @@ class ArtifactBatch:
         used_bytes = await asyncio.to_thread(self._measure_used_bytes)
         require_free_space(self._work_dir, max(0, 2 * version.size_bytes - used_bytes))  # etcd needs the same disk
         self._staged_dir.mkdir(mode=0o700, exist_ok=True)
-        await asyncio.to_thread(self._discard_unverified)
         parent_id, self._parent_id = self._parent_id, ""
         file_count = await stage(self._staged_dir)
-        await asyncio.to_thread(self._discard_unshared)
+        await asyncio.to_thread(self._discard_restored_files, is_verified=bool(parent_id))
         tags = format_artifact_tags(version.digest, file_count)
         snapshot = await self._repository.back_up(self._staged_dir, tags, parent_id=parent_id)
         await self._repository.restore(snapshot.id, self._restore_dir)
+        await asyncio.to_thread(self._require_index, version.digest)
         self._parent_id = snapshot.id
 
     def _measure_used_bytes(self) -> int:
         return sum(path.stat().st_size for path in self._work_dir.rglob("*"))
 
-    def _discard_unverified(self) -> None:
-        """After a failure, the restored files prove nothing."""
-        if not self._parent_id:
-            keep_only(self._restore_dir / ARTIFACT_DIR, ())
+    def _discard_restored_files(self, *, is_verified: bool) -> None:
+        """Keep the restored files that this version shares. After a failure, they prove nothing."""
+        shared = set(os.listdir(self._staged_dir)) if is_verified else ()
+        keep_only(self._restore_dir / ARTIFACT_DIR, shared)
 
-    def _discard_unshared(self) -> None:
-        keep_only(self._restore_dir / ARTIFACT_DIR, set(os.listdir(self._staged_dir)))
+    def _require_index(self, digest: str) -> None:
+        """The index is the only file whose name does not identify its content."""
+        if digest_of((self._restore_dir / ARTIFACT_DIR / INDEX_FILE).read_bytes()) != digest:
+            raise BackupVerificationFailed(f"the uploaded file index of version {digest[:12]} is not the expected one")

@@ -65,7 +65,7 @@ async def stage_artifact(read: ReadArtifact, node_id: str, ref: pb.ArtifactRef, 
         for blob in missing.values():
             if await _write_blob(directory / _PARTIAL_FILE, blob.size_bytes, buffer, chunks) != blob.sha256:
                 raise Unavailable(f"node {node_id} sent an incomplete or damaged file")
-            await asyncio.to_thread((directory / _PARTIAL_FILE).rename, directory / blob.sha256)
+            (directory / _PARTIAL_FILE).rename(directory / blob.sha256)
     return len(blobs) + 1
 
 

@@ -177,3 +177,25 @@ async def test_a_resumed_cluster_gets_time_for_its_first_upload():
     async with leading() as cluster:
         await set_up(cluster, resumed_at_ms=CLOCK.wall_ms() + 60 * 60_000)
         assert (list_problems(cluster, 64), list_problems(cluster, 65)) == ([], ["state-backup-overdue/offsite"])
+
+
+@pytest.mark.parametrize("added", [frozenset(), frozenset({"shop/new"})])
+@virtually
+async def test_a_state_that_is_uploaded_together_with_the_images_delays_nothing(added):
+    async with leading() as cluster:
+        backups, uploader = await set_up(cluster)
+        uploader.missing, uploader.artifact_s = frozenset({"shop/a", "shop/b"}), 3
+        upload_state = uploader.upload_state
+
+        async def list_early(target, work_dir):
+            missing = uploader.missing = uploader.missing | added
+            state, _ = await upload_state(target, work_dir)
+            return state, missing
+
+        async with running(backups.run(1, cluster.committer)):
+            await CLOCK.sleep(4)
+            uploader.upload_state = list_early
+            await backups.save("offsite")
+            await CLOCK.sleep(10)
+            assert not read_status(cluster).missing_artifacts
+        assert (uploader.count, uploader.artifact_uploads) == (2, 2 + len(added))
