@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 PROBE_INTERVAL_S = 0.02
 _PROBE_TIMEOUT_S = 0.5
-_REQUEST = b"GET /version HTTP/1.0\r\n\r\n"
+ROUTE_HOST = "bench.test"
+_REQUEST = f"GET /version HTTP/1.0\r\nHost: {ROUTE_HOST}\r\n\r\n".encode()
 
 
 @dataclass(slots=True)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench.deploy.prober import PROBE_INTERVAL_S, Observation, observe
+from tests.bench.deploy.prober import PROBE_INTERVAL_S, ROUTE_HOST, Observation, observe
 from tests.bench.peers.rounds import Command
 
 SERVICES = ("web", "api", "worker")
@@ -47,6 +47,12 @@ class Project:
             f"FROM {base_image}\nCMD {json.dumps(['sh', '-c', _SERVER])}\nCOPY version /app/version\n"
         )
 
+    def use_route(self, proxy_port: int) -> None:
+        """Replace the services with one that is reached through the proxy. Call this before the first deployment."""
+        web = {"build": ".", "x-cloudless": {"ingress": [{"host": ROUTE_HOST, "port": 8000, "tls": "none"}]}}
+        (self._directory / "compose.yaml").write_text(json.dumps({"services": {"web": web}}))
+        self._ports = {"web": proxy_port}
+
     def deploy(self, *services: str) -> Deployment:
         """Change the application, and deploy the given services or all services.
 
@@ -59,7 +65,7 @@ class Project:
         return deployment
 
     async def _time_deployment(self, services: Sequence[str], version: str) -> Deployment:
-        ports = [self._ports[service] for service in services or SERVICES]
+        ports = [self._ports[service] for service in services or self._ports]
         observing = asyncio.create_task(observe(self._host, ports, version, self._probe_interval_s))
         started_s, returned_s, output = await asyncio.to_thread(self._run_up, services)
         try:

@@ -4,7 +4,8 @@ A host named "laptop" has its own Docker engine, builds all images and runs both
 containers there. cloudless deploys to three coordinators and three nodes, which have their own hosts and engines.
 
 Each base image has one project per tool. After the first deployments, every round changes all projects, and the order
-is reversed in every other round. Every deployment counts. Further rounds measure the downtime of a single service.
+is reversed in every other round. Every deployment counts. Further rounds measure the downtime of a single service,
+and a change to a service with a route.
 
 `--only` takes a base image (`small`, `medium`, `large`), a tool (`cloudless`, `compose`), or both: `--only "cloudless
 small"`. `--quick` runs two rounds, by default only with the medium base image. `--verbose` prints the commands' output.
@@ -32,20 +33,23 @@ from tests.bench.peers.isolation import require_engines, run_with_engines
 from tests.bench.peers.ours import Ours
 from tests.bench.peers.rounds import Command
 from tests.integration.cluster import LocalCluster
+from tests.integration.cluster_spec import enable_proxy
 
 BASES_MB = {"small": 50, "medium": 450, "large": 2000}
 TOOLS = {"cloudless": "cloudless", "compose": "Docker Compose"}
-CHANGE_GOAL = at_most(1.8, stretch=1.2)
+CHANGE_GOAL = at_most(1.25)
 SIZE_GOAL = at_most(1.3, stretch=1.1)
 DOWNTIME_GOAL = at_most(1.5, stretch=1.0)
 MEASUREMENTS = {
     "change": "time until all services serve a change",
+    "route": "time until the visitors of a service with a route see a change",
     "first_change": "time until all services serve the first change",
     "command": "time until the command returns after a change",
     "downtime": "downtime when one service is deployed",
     "downtime_all": "mean downtime when all services are deployed",
     "initial": "time until all services serve the first deployment",
 }
+ROUTE_STEP = ("cloudless", "medium")
 _COPIES_ON_DISK = 12
 """An upper estimate of how often the engines, the cluster and temporary files store each base image."""
 _DOWNTIME_ROUNDS_FACTOR = 3
@@ -84,6 +88,7 @@ def _measure_inside(
 ) -> list[Figure]:
     with closing(cluster):
         ours = Ours(engines, cluster, _CALM_S)
+        enable_proxy(cluster.processes[NODES[0]])
         ours.start()
         projects = _create_projects(bench, steps, tools, engines, ours)
         times: Times = {}
@@ -105,6 +110,12 @@ def _measure_inside(
         for step in _alternate(downtime_steps, bench.size(_DOWNTIME_ROUNDS_FACTOR) * bench.rounds):
             deployment = _deploy(bench, step, projects[step], "one service", SERVICES[0])
             times.setdefault(("downtime", step), []).append(_mean_downtime_s(deployment))
+        if ROUTE_STEP in steps:
+            routed = _create_project(tools, engines, ours, ROUTE_STEP, "routed", 0)
+            routed.use_route(cluster.processes[NODES[0]].ports["http"])
+            _deploy(bench, ROUTE_STEP, routed, "first deployment with a route")
+            changes = [_deploy(bench, ROUTE_STEP, routed, "change with a route") for _ in range(bench.rounds)]
+            times["route", ROUTE_STEP] = [deployment.serving_s for deployment in changes]
         return [*build_figures(times), *memory]
 
 
@@ -118,23 +129,24 @@ def _create_projects(
     bench: Bench, steps: list[Step], tools: dict[str, str], engines: Engines, ours: Ours
 ) -> dict[Step, Project]:
     laptop = engines.daemons[LAPTOP]
-    cloudless = ours.command("compose", **tools, DOCKER_HOST=laptop.host)
-    commands = {"cloudless": cloudless.words, "compose": ("docker", "compose")}
-    hosts = {"cloudless": NODES[0], "compose": LAPTOP}
     for base in dict.fromkeys(base for _, base in steps):
         load_base_image(laptop, f"bench/{base}:1", BASES_MB[base])
         bench.say(f"generated the base image of {BASES_MB[base]:,} MB")
     os.sync()
     return {
-        (tool, base): Project(
-            laptop.root / f"{tool}-{base}",
-            f"bench/{base}:1",
-            _FIRST_PORT + number * len(SERVICES),
-            Command(engines.net.command_at(LAPTOP, list(commands[tool])), cloudless.environment),
-            engines.net.host_of(hosts[tool]),
-        )
-        for number, (tool, base) in enumerate(steps)
+        step: _create_project(tools, engines, ours, step, "-".join(step), _FIRST_PORT + number * len(SERVICES))
+        for number, step in enumerate(steps)
     }
+
+
+def _create_project(
+    tools: dict[str, str], engines: Engines, ours: Ours, step: Step, name: str, first_port: int
+) -> Project:
+    laptop, (tool, base) = engines.daemons[LAPTOP], step
+    cloudless = ours.command("compose", **tools, DOCKER_HOST=laptop.host)
+    words, host = (cloudless.words, NODES[0]) if tool == "cloudless" else (("docker", "compose"), LAPTOP)
+    command = Command(engines.net.command_at(LAPTOP, list(words)), cloudless.environment)
+    return Project(laptop.root / name, f"bench/{base}:1", first_port, command, engines.net.host_of(host))
 
 
 def _alternate(steps: list[Step], rounds: int) -> Iterator[Step]:

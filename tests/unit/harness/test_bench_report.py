@@ -102,7 +102,7 @@ def test_the_deploy_table_comes_first_and_has_plain_values() -> None:
 def test_the_deploy_goals_apply_to_the_ratios() -> None:
     goals = {figure.name: (figure.median, figure.bar, figure.met) for figure in build_deploy_figures() if figure.bar}
     assert goals == {
-        "change_medium_ratio": (3.0, at_most(1.8, stretch=1.2), False),
+        "change_medium_ratio": (3.0, at_most(1.25), False),
         "downtime_medium_ratio": (3.0, at_most(1.5, stretch=1.0), False),
         "size_ratio": (1.25, at_most(1.3, stretch=1.1), True),
     }
