@@ -14,12 +14,14 @@ import pytest
 from cloudless.adapters.docker import Engine
 from cloudless.adapters.docker.images import image_loader
 from cloudless.adapters.docker.images.pushed_images import PushedImages, list_tags, pushed_image_tag, remove_tags
+from cloudless.client.compose.project_resources import push_images
 from cloudless.client.operations.artifacts import docker_save, image_push, layer_export, loopback_registry
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.docker_socket import DockerSocket
 from cloudless.client.operations.artifacts.image_push import ImagePusher, push_image
 from cloudless.client.operations.artifacts.loopback_registry import LoopbackRegistry
 from cloudless.coordinator.api.artifacts import artifact_pushes
+from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from tests.docker_engine import image_layer
 from tests.processes.image_registry import ImageRegistry
@@ -125,17 +127,30 @@ async def test_an_unchanged_image_keeps_its_digest_if_the_layer_search_fails(lap
     assert len(laptop.exported_bytes) == 1
 
 
-async def test_names_of_one_image_share_one_export(laptop, no_docker_save, tmp_path):
-    names = [laptop.build("1"), f"{laptop.repository}:worker"]
-    laptop.client.tag(names[0], laptop.repository, "worker")
+@pytest.mark.parametrize("fails_once", [False, True])
+async def test_names_of_one_image_share_one_export(laptop, no_docker_save, tmp_path, monkeypatch, fails_once):
+    tags = ("worker", "cron", "mail")
+    names = [laptop.build("1"), *(f"{laptop.repository}:{tag}" for tag in tags)]
+    for tag in tags:
+        laptop.client.tag(names[0], laptop.repository, tag)
+    push_tree, attempts = image_push.push_tree, []
+
+    def push_unreliably(client, begin, tree):
+        attempts.append(begin.name)
+        if fails_once and begin.name == names[2] and attempts.count(begin.name) == 1:
+            raise Unavailable("no node accepted the image")
+        return push_tree(client, begin, tree)
 
     def push_all(client):
         with ImagePusher(client, "default") as pusher:
-            return [pusher.push(name) for name in names]
+            return push_images(pusher, names)
 
+    monkeypatch.setattr(image_push, "push_tree", push_unreliably)
     async with serving(tmp_path, n1=0, n2=0, n3=0) as cluster:
-        web, worker = await asyncio.to_thread(push_all, cluster.client)
-    assert (len(laptop.exported_bytes), worker.sent_bytes, worker.digest) == (1, 0, web.digest)
+        web, *others = await asyncio.to_thread(push_all, cluster.client)
+    assert (len(laptop.exported_bytes), len(attempts)) == (1, len(names) + fails_once)
+    expected = [(name, 0, web.digest, 2) for name in names[1:]]
+    assert [(other.name, other.sent_bytes, other.digest, len(other.node_ids)) for other in others] == expected
 
 
 @pytest.mark.parametrize("is_first_pushed", [True, False])

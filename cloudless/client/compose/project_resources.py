@@ -249,9 +249,15 @@ def push_images(
     pusher: ImagePusher, images: Iterable[str], built: Collection[str] = (), *, pending: bool = False
 ) -> list[PushedArtifact]:
     uploads = []
-    for image in images:
+    remaining = list(images)
+    other_names: dict[str, PushedArtifact] = {}
+    while remaining:
+        image = remaining.pop(0)
         with report_step(f"push {image}"):
-            pushed = pusher.push(image, built=image in built, pending=pending)
+            if (pushed := other_names.get(image)) is None:
+                pushed = pusher.push(image, built=image in built, pending=pending)
+                unpushed = [other for other in remaining if other not in other_names]
+                other_names |= pusher.push_other_names(unpushed, built, pending=pending)
         report_push_warnings(pushed)
         uploads.append(pushed)
     return uploads

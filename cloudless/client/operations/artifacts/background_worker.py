@@ -1,4 +1,4 @@
-"""Run jobs one at a time in a thread, while the calling operation continues."""
+"""Run jobs in the background, while the calling operation continues."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ T = TypeVar("T")
 class BackgroundWorker:
     """A queue of jobs. Their progress is reported only during `wait`, so it does not mix with the caller's output."""
 
-    def __init__(self) -> None:
-        self._executor = ThreadPoolExecutor(1, thread_name_prefix="cloudless-worker")
+    def __init__(self, thread_count: int = 1) -> None:
+        self._executor = ThreadPoolExecutor(thread_count, thread_name_prefix="cloudless-worker")
         self._scope = CancelScope()
         self._jobs: list[tuple[str, Future[Any]]] = []
         self._handler: ProgressHandler | None = None

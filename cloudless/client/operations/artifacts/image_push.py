@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import closing, suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -42,6 +42,7 @@ from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
 
 PREPARED_BYTES_MAX = 1024**3
 """No further background export starts while the exports that await their upload use this much disk space."""
+CONCURRENT_NAMES_MAX = 4
 BUILD_RESERVE_BYTES = 2 * 1024**3
 """The free space that a background export must leave for the running build."""
 
@@ -54,6 +55,7 @@ class _Export:
     exported: ExportedImage
     found: pb.FindImageLayersResponse
     spool: Path
+    is_uploaded: bool = False
 
     @property
     def image(self) -> SavedImage:
@@ -128,9 +130,7 @@ class ImagePusher:
         existing = self._existing_images.get((name, local.id))
         if existing is not None and existing.replicated and (built or not existing.built):
             return to_pushed(existing)
-        begin = pb.PushArtifactRequest.Begin(
-            namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built, pending=pending
-        )
+        begin = self._build_begin(name, built=built, pending=pending)
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
             return pushed
         export = self._get_export(name, local)
@@ -140,10 +140,37 @@ class ImagePusher:
             begin, self._export_image(local, pb.FindImageLayersResponse(can_stage=export.found.can_stage))
         )
 
+    def push_other_names(
+        self, images: Iterable[str], built: Collection[str], *, pending: bool
+    ) -> dict[str, PushedArtifact]:
+        """Push the further names of the image that was just uploaded, all at the same time.
+
+        Return the names that have succeeded. `push` handles the others, and reports their errors.
+        """
+        if (export := self._export) is None or not export.is_uploaded:
+            return {}
+        with closing(BackgroundWorker(CONCURRENT_NAMES_MAX)) as worker:
+            jobs = {}
+            for image in images:
+                name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
+                if self._inspect(name).id == export.image_id and (name, export.image_id) not in self._existing_images:
+                    begin = self._build_begin(name, built=image in built, pending=pending)
+                    jobs[image] = worker.submit(f"push {image}", partial(self._send, begin, export))
+            pushed = {}
+            for image, job in jobs.items():
+                with suppress(BlobNotExported, CloudlessError):
+                    pushed[image], _ = worker.get_result(job)
+        return pushed
+
     def select_architecture(self, image: str) -> str:
         """Export an image, and return the architecture that `push` would upload. The cluster does not change."""
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         return self._get_export(name, self._inspect(name)).image.architecture
+
+    def _build_begin(self, name: str, *, built: bool, pending: bool) -> pb.PushArtifactRequest.Begin:
+        return pb.PushArtifactRequest.Begin(
+            namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built, pending=pending
+        )
 
     def _push_same_version(
         self, begin: pb.PushArtifactRequest.Begin, local: LocalImage, existing: pb.Artifact
@@ -249,6 +276,15 @@ class ImagePusher:
         return export_whole_image(image.id, known, spool, machines, found is not None and found.can_stage)
 
     def _upload(self, begin: pb.PushArtifactRequest.Begin, export: _Export) -> PushedArtifact:
+        self._export = None
+        pushed, exported = self._send(begin, export)
+        # Further names of this image need no stages.
+        found = pb.FindImageLayersResponse(node_id=begin.preferred_node_id)
+        self._export = replace(export, exported=exported, found=found, is_uploaded=True)
+        return pushed
+
+    def _send(self, begin: pb.PushArtifactRequest.Begin, export: _Export) -> tuple[PushedArtifact, ExportedImage]:
+        """Also return the image with its compressed layers."""
         machines = self._get_machines(export.image_id)
         warning = describe_platform_mismatch(export.image.architecture, machines)
         fits_no_node = len(list_incompatible_nodes(export.image.architecture, machines)) == len(machines)
@@ -256,16 +292,12 @@ class ImagePusher:
         begin.image_id = "" if warning and fits_no_node else export.image_id
         begin.preferred_node_id = export.found.node_id
         upload = StagedUpload(self.client, begin, export.spool, partial(self._list_task_nodes, begin.name))
-        exported, self._export = export.exported, None
+        exported = export.exported
         if export.found.can_stage:
             exported = upload.run(exported, {layer.sha256 for layer in export.found.layers})
         pushed = push_tree(self.client, begin, build_image_tree(exported, export.spool))
-        # Further names of this image need no stages.
-        self._export = replace(
-            export, exported=exported, found=pb.FindImageLayersResponse(node_id=begin.preferred_node_id)
-        )
         warning = "; ".join(filter(None, (warning, pushed.warning)))
-        return replace(pushed, warning=warning, sent_bytes=pushed.sent_bytes + upload.sent_bytes)
+        return replace(pushed, warning=warning, sent_bytes=pushed.sent_bytes + upload.sent_bytes), exported
 
     @cached_property
     def _existing_images(self) -> dict[tuple[str, str], pb.Artifact]:
