@@ -57,8 +57,11 @@ class _Uploads:
     finished: int = 0
     error: CloudlessError | None = None
     artifacts: asyncio.Task[None] | None = None
-    stored_keys: set[str] = field(default_factory=set)
-    """The artifacts that were stored during the latest upload of the state, which may have listed them as missing."""
+    stored_keys: defaultdict[tuple[str, int], set[str]] = field(default_factory=lambda: defaultdict(set))
+    """The artifacts that were stored during the latest upload of the state, which may have listed them as missing.
+
+    They are grouped by the target's URL and the recovery key's generation, because each pair has its own repositories.
+    """
 
     @property
     def is_uploading_artifacts(self) -> bool:
@@ -155,8 +158,7 @@ class StateBackups:
     async def _upload_state(self, target: BackupTargetRecord) -> CloudlessError | None:
         """Record any failure in the target's status, but return it only if the state was not stored."""
         volumes_hash, started_s = schedule.hash_volumes(self._replica.machine), self._clock.monotonic_s()
-        stored_keys = self._uploads[target.name].stored_keys
-        stored_keys.clear()
+        self._uploads[target.name].stored_keys.clear()
         try:
             async with staging_directory(self._spool / f".target-{target.name}") as work_dir:
                 state, missing = await self._uploader.upload_state(target, work_dir)
@@ -167,7 +169,8 @@ class StateBackups:
         logger.info("stored the cluster state in target {} in {:.1f} s", target.name, took_s)
 
         def record(status: StateBackupStatus, now_ms: int) -> StateBackupStatus:
-            return schedule.record_state(status, now_ms, state, volumes_hash, set(missing) - stored_keys)
+            remaining = set(missing) - self._get_stored_keys(target)
+            return schedule.record_state(status, now_ms, state, volumes_hash, remaining)
 
         if schedule.records_progress(self._replica.machine):
             await self._update(target, record)
@@ -191,7 +194,7 @@ class StateBackups:
         """Return the message of the first error, if any."""
 
         async def on_stored(key: str) -> None:
-            self._uploads[target.name].stored_keys.add(key)
+            self._get_stored_keys(target).add(key)
             await self._update(target, schedule.record_stored_artifact, key)
 
         try:
@@ -200,6 +203,9 @@ class StateBackups:
         except CloudlessError as error:
             return await self._handle_failure(target, error)
         return ""
+
+    def _get_stored_keys(self, target: BackupTargetRecord) -> set[str]:
+        return self._uploads[target.name].stored_keys[target.url, catalog.get_generation(self._replica.machine)]
 
     async def _handle_failure(self, target: BackupTargetRecord, error: CloudlessError) -> str:
         """Request a check if the error indicates damage, and return the message for the status."""

@@ -199,3 +199,26 @@ async def test_a_state_that_is_uploaded_together_with_the_images_delays_nothing(
             await CLOCK.sleep(10)
             assert not read_status(cluster).missing_artifacts
         assert (uploader.count, uploader.artifact_uploads) == (2, 2 + len(added))
+
+
+@pytest.mark.parametrize(("url", "generation"), [("/elsewhere", 0), ("/backups", 1)])
+@virtually
+async def test_an_image_in_a_former_repository_is_still_missing(monkeypatch, url, generation):
+    async with leading() as cluster:
+        backups, uploader = await set_up(cluster)
+        uploader.missing, uploader.artifact_s = frozenset({"shop/a"}), 3
+        target = BackupTargetRecord(name="offsite", url=url, created_at_ms=CLOCK.wall_ms())
+
+        async def list_new_repository(target, work_dir):
+            await CLOCK.sleep(2)
+            monkeypatch.setattr(state_backups.catalog, "get_generation", lambda view: generation)
+            return SimpleNamespace(id="new", time_ms=CLOCK.wall_ms()), {"shop/a"}
+
+        async with running(backups.run(1, cluster.committer)):
+            await CLOCK.sleep(4)
+        await cluster.put(keys.backup_target("offsite"), target)
+        await cluster.replica.linearize(timeout_s=5)
+        uploader.upload_state = list_new_repository
+        await backups.save("offsite")
+        assert uploader.artifact_uploads == 1
+        assert get_status(cluster.replica.machine, target).missing_artifacts == ("shop/a",)
