@@ -46,7 +46,8 @@ class ArtifactBatch:
         self._parent_id = snapshot.id
 
     def _measure_used_bytes(self) -> int:
-        return sum(path.stat().st_size for path in self._work_dir.rglob("*"))
+        """A restored file can be sparse, so deleting it may free less than its size."""
+        return sum(path.stat().st_blocks * 512 for path in self._work_dir.rglob("*"))
 
     def _discard_restored_files(self, *, is_verified: bool) -> None:
         """Keep the restored files that this version shares. After a failure, they prove nothing."""
