@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from contextlib import AsyncExitStack
 from functools import partial
@@ -44,6 +45,7 @@ async def back_up(context: JobContext) -> None:
             await _prepare_repository(context, record)
             if target := catalog.find_target(context.view, record.target):
                 await context.dependencies.repositories.require_newest(target, catalog.get_generation(context.view))
+        await asyncio.sleep(0)  # A new leader adopts all jobs together. A running upload must get the lock first.
     if not context.has_completed(_UPLOAD_STEP):
         async with context.dependencies.upload_locks[job.node_id], track_limits(context):
             # A release can replace the image during the upload.

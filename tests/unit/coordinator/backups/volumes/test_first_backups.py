@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from cloudless.adapters.grpc.operations import ABANDONED_AFTER_S
 from cloudless.core import keys
 from cloudless.core.backups.recovery.project_changes import DEFERRAL_MS, defer_state
 from cloudless.core.backups.recovery.state_backups import hash_volumes, is_backup_due
@@ -58,3 +59,24 @@ async def test_the_state_of_a_project_with_backups_is_never_deferred(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
         assert defer_state(rig.view, NAMESPACE, rig.now_ms()) == NAMESPACE
+
+
+@virtually
+async def test_a_new_leader_adopts_the_running_upload_before_a_waiting_one_starts(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.upgrade()
+        await rig.put_volume("b")
+        await rig.put_workload(claim("b"), name="b")
+        await rig.add_target()
+        await rig.enable("")
+        work, delays_s = rig.work, [20]
+
+        async def delay_first_repository(step):
+            await CLOCK.sleep(delays_s.pop() if step == "initialize" and delays_s else 0)
+            await work(step)
+
+        rig.work, rig.durations_s = delay_first_repository, {"backup": 2 * ABANDONED_AFTER_S}
+        for _ in range(2):
+            async with rig.lead():
+                await CLOCK.sleep(40)
+            assert rig.active == ["backup"]
