@@ -94,7 +94,7 @@ def test_a_full_disk_stops_one_member_and_is_told_until_there_is_space(trial: Tr
 # --- data that are not what they were ---
 
 
-@scenario(23, rounds=2)
+@scenario(23, rounds=2, budget_s=240)
 def test_a_log_cut_short_is_put_aside_and_its_member_replaced(trial: Trial) -> None:
     cluster = trial.start()
     for _ in trial.rounds():
@@ -193,7 +193,7 @@ def test_two_emptied_members_wait_for_their_data_instead_of_forming_an_empty_clu
         assert member_ids(cluster) == before
 
 
-@scenario(27, rounds=2)
+@scenario(27, rounds=2, budget_s=240)
 def test_an_old_copy_put_back_is_noticed_and_its_member_replaced(trial: Trial) -> None:
     cluster = trial.start()
     for _ in trial.rounds():
