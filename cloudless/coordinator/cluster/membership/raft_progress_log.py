@@ -32,7 +32,7 @@ INDEX_SAVE_PERIOD_S = 30.0
 
 
 class ProgressRecorder:
-    """Saves the members' Raft progress and addresses to disk every `SAVE_PERIOD_S` if they have changed."""
+    """Saves the members' Raft progress and addresses to disk if they have changed."""
 
     def __init__(self, own_id: str, path: Path, table: ProgressTable, members: Members, replica: Replica) -> None:
         self._own_id = own_id
