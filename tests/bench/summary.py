@@ -16,6 +16,7 @@ SUMMARY = (
                 ("Code change, 2 GB base image", "change_large"),
                 ("Time until the command returns, 450 MB", "command_medium"),
                 ("Downtime of a single replica, 450 MB", "downtime_medium"),
+                ("Code change until the visitors of a route see it, 450 MB", "route_medium"),
             )
         )),
     ), method=(
@@ -23,7 +24,9 @@ SUMMARY = (
         "SIGTERM. The tools take turns, use the same BuildKit, and stop the old container first. The idle cluster "
         "keeps running while Docker Compose is measured. Every 20 ms, a prober requests a file from the last image "
         "layer. Downtime is the gap between old and new responses when only one service is deployed. No deployment "
-        "is discarded."
+        "is discarded.\n\n"
+        "The last row is one service with a route. Its old task keeps serving while the new one is observed for five "
+        "seconds."
     )),
     Layout(("first_deploy",), "First deployment",
         "The same project is deployed with a new 450 MB base image, which all three nodes must load. The baseline is "
@@ -113,10 +116,21 @@ SUMMARY = (
         "throughput includes the cost of both nodes. First copies start with an empty page cache and include the "
         "flush to disk. The reboot uses simulated tasks that write about 25 MB."
     )),
+    Layout(("hosts",), "The first protect", "A shop with 50 MB of data in three volumes runs on three hosts.", (
+        Table(("Measurement", "Current release", "Release 0.13"), (
+            ("Time until `protect` returns", "protect", "protect_baseline"),
+            ("Lines of output, without the progress", "protect_lines", "protect_lines_baseline"),
+        )),
+    ), method=(
+        "The shop has PostgreSQL, and three images that share a base of 470 MB. The target is an SFTP server. Each "
+        "release is measured once, in a new cluster."
+    )),
     Layout(("hosts",), "Idle and slow hosts", "The idle figures are totals for three hosts with all their processes.", (
         Table(("Idle cluster", "CPU", "Disk writes per day", "Skipped replication cycles"), (
             ("No project", "empty_cpu", "empty_writes"),
             ("Twenty unchanged protected volumes", "volumes_cpu", "volumes_writes", "volumes_skipped%"),
+            ("No project, release 0.13", "empty_baseline_cpu", "empty_baseline_writes"),
+            ("Twenty unchanged protected volumes, release 0.13", "volumes_baseline_cpu", "volumes_baseline_writes"),
             ("Ten protected PostgreSQL projects", "projects_cpu", "projects_writes", "projects_skipped%"),
         )),
         Table(("Time until PostgreSQL accepts clients", "cloudless", "Docker Compose"), (

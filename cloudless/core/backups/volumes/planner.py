@@ -31,7 +31,7 @@ from cloudless.core.volumes.volume_lookup import find_move
 CONCURRENCY = {Operation.BACKUP: 4, Operation.VERIFICATION: 2, Operation.PRUNING: 1}
 """The maximum number of jobs of each kind. In addition, each node creates one backup at a time."""
 FIRST_BACKUPS_PER_NODE = 3
-"""These jobs create their repositories at the same time, and then take turns. One slot remains for other nodes."""
+"""These jobs create their repositories at the same time, and then take turns, so they count as one job."""
 SAVING_STATE_PHASE = "saving cluster state and images"
 """The last phase of a backup. It can wait for the upload of large images, so it does not count toward these limits."""
 
@@ -179,9 +179,11 @@ def _has_capacity(view: View, job: Job, running: Sequence[Job]) -> bool:
     nodes = [
         other.node_id for other in running if other.operation is job.operation and not _is_saving_state(view, other)
     ]
+    if not job.node_id:
+        return len(nodes) < CONCURRENCY[job.operation]
     is_first = not any(repository.backup.finished_at_ms for repository in job.repositories)
     is_node_busy = nodes.count(job.node_id) >= (FIRST_BACKUPS_PER_NODE if is_first else 1)
-    return len(nodes) < CONCURRENCY[job.operation] and not (job.node_id and is_node_busy)
+    return len(set(nodes) - {job.node_id}) < CONCURRENCY[job.operation] and not is_node_busy
 
 
 def _is_saving_state(view: View, job: Job) -> bool:

@@ -29,3 +29,15 @@ async def test_a_backup_does_not_wait_for_a_maintenance_slot(tmp_path, operation
         others = [Job(operation, (replace(rig.repository, id="other"),))] * CONCURRENCY[operation]
         assert [job.operation for job in plan_jobs(rig.view, [], rig.now_ms())] == [operation]
         assert [job.operation for job in plan_jobs(rig.view, others, rig.now_ms())] == expected
+
+
+@pytest.mark.parametrize(
+    ("busy_nodes", "expected"), [(["a", "a", "a", "b", "b"], [Operation.BACKUP]), (list("abcd"), [])]
+)
+@virtually
+async def test_the_first_backups_that_wait_for_one_node_use_one_slot(tmp_path, busy_nodes, expected):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect(verify_interval_s=30 * DAY_S)
+        rig.skipped_s += 2 * DAY_S
+        others = [Job(Operation.BACKUP, (replace(rig.repository, id="other"),), node_id) for node_id in busy_nodes]
+        assert [job.operation for job in plan_jobs(rig.view, others, rig.now_ms())] == expected
