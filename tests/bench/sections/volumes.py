@@ -28,7 +28,7 @@ from cloudless.agent.state.pool_layout import POOL, SNAPSHOTS
 from cloudless.agent.state.volumes import volume_path
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot, StandbyStorage
 from tests.bench.bench import Bench, Lacking
-from tests.bench.figures import Figure, at_most, ratio
+from tests.bench.figures import Figure, at_least, at_most, ratio
 from tests.bench.postgres import Postgres, find_programs
 from tests.bench.standby_reboots import measure_reboots
 from tests.snapshot_node import SnapshotLeader, SnapshotNode
@@ -59,7 +59,7 @@ MEASUREMENTS = {
 }
 _RATIOS = (
     ("full_to_plain", "first copy relative to plain Btrfs", "full", "plain", at_most(RATIO_MAX)),
-    ("throughput", "pgbench, protected relative to unprotected", "protected", "unprotected", None),
+    ("throughput", "pgbench, protected relative to unprotected", "protected", "unprotected", at_least(0.5)),
     ("pool_throughput", "pgbench, in the pool relative to unprotected", "pooled", "unprotected", None),
     ("snapshot_throughput", "pgbench, with snapshots relative to the pool alone", "captured", "pooled", None),
     ("standby_throughput", "pgbench, with a standby relative to snapshots alone", "protected", "captured", None),
