@@ -210,7 +210,8 @@ def test_the_plan_and_the_result_warn_about_a_key_in_the_project(cluster, tmp_pa
     (tmp_path / "shop/compose.yaml").touch()
     monkeypatch.chdir(tmp_path / "shop")
     result = protect(cluster, "-y", "--key-file", path)
-    assert (result.exit_code, result.stderr.count(f"move {path} out of {tmp_path}")) == (0, warnings)
+    unwrapped = " ".join(result.stderr.split())
+    assert (result.exit_code, unwrapped.count(f"move {path} out of {tmp_path}")) == (0, warnings)
 
 
 def test_another_url_does_not_relocate_an_existing_target(cluster):

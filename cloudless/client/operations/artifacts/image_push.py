@@ -130,7 +130,7 @@ class ImagePusher:
         existing = self._existing_images.get((name, local.id))
         if existing is not None and existing.replicated and (built or not existing.built):
             return to_pushed(existing)
-        begin = self._build_begin(name, built=built, pending=pending)
+        begin = self._describe_push(name, built=built, pending=pending)
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
             return pushed
         export = self._get_export(name, local)
@@ -154,7 +154,7 @@ class ImagePusher:
             for image in images:
                 name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
                 if self._inspect(name).id == export.image_id and (name, export.image_id) not in self._existing_images:
-                    begin = self._build_begin(name, built=image in built, pending=pending)
+                    begin = self._describe_push(name, built=image in built, pending=pending)
                     jobs[image] = worker.submit(f"push {image}", partial(self._send, begin, export))
             pushed = {}
             for image, job in jobs.items():
@@ -167,7 +167,7 @@ class ImagePusher:
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         return self._get_export(name, self._inspect(name)).image.architecture
 
-    def _build_begin(self, name: str, *, built: bool, pending: bool) -> pb.PushArtifactRequest.Begin:
+    def _describe_push(self, name: str, *, built: bool, pending: bool) -> pb.PushArtifactRequest.Begin:
         return pb.PushArtifactRequest.Begin(
             namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE, name=name, built=built, pending=pending
         )
