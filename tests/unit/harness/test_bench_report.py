@@ -43,7 +43,7 @@ def build_deploy_figures() -> list[Figure]:
 
 
 def build_budget_figures() -> list[Figure]:
-    return list(memory.build_figures({"coordinator": 129, "agent": 96}))
+    return list(memory.build_figures({"coordinator": 129, "agent": 101}))
 
 
 def build_backup_figures() -> list[Figure]:
@@ -86,7 +86,7 @@ def test_the_report_links_to_a_figure_that_the_performance_page_shows() -> None:
     result = build_result(*build_budget_figures(), key="memory")
     assert "129 MB" in page_of(result)
     assert "129 MB" not in report_of(result)
-    assert "performance.md#memory-use) | at most 130 MB" in report_of(result)
+    assert "performance.md#memory-use) | at most 140 MB" in report_of(result)
 
 
 def test_the_deploy_table_comes_first_and_has_plain_values() -> None:
@@ -120,7 +120,7 @@ def test_idle_memory_is_compared_with_the_budget() -> None:
     figures = {figure.name: (round(figure.median), figure.met) for figure in build_budget_figures()}
     assert figures == {
         "coordinator_idle_tls": (129, True),
-        "agent_idle_tls": (96, False),
+        "agent_idle_tls": (101, False),
     }
 
 
