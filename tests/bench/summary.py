@@ -123,7 +123,8 @@ SUMMARY = (
         )),
     ), method=(
         "The shop has PostgreSQL, and three images that share a base of 470 MB. The target is an SFTP server. Each "
-        "release is measured once, in a new cluster."
+        "release is measured once, in a new cluster. The command is CPU-bound here. The largest costs are restic's key "
+        "derivation for seven new repositories, the standby nodes' loading of the images, and the images' upload."
     )),
     Layout(("hosts",), "Idle and slow hosts", "The idle figures are totals for three hosts with all their processes.", (
         Table(("Idle cluster", "CPU", "Disk writes per day", "Skipped replication cycles"), (
