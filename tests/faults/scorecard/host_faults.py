@@ -69,5 +69,8 @@ DISK_STALL = HostFault(faults.disk_hang, 30, "stays")
 DISK_ERRORS = HostFault(faults.disk_errors, 90, "fails over", "disk.*rejects writes")
 DISK_HANG = HostFault(faults.disk_hang, 300, "fails over", "disk.*has not completed a write")
 SYSTEM_HANG = HostFault(faults.system_hang, 75, "fails over", "is offline")
-AGENT_DOWN = HostFault(faults.agent_down, 120, "fails over", "is offline")
-"""The fence starts only after the minute that an agent has for a restart."""
+AGENT_DOWN = HostFault(faults.agent_down, 120, "fails over", "(is|went) offline")
+"""The node counts as offline only after the minute that an agent has for a restart.
+
+The agent therefore returns just when the notification is due, which then reports either the node or the failover.
+"""
