@@ -27,6 +27,7 @@ from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
 from cloudless.core.backups.volumes.stale_locks import describe_lock, mark_locked
 from cloudless.core.backups.volumes.transitions import Operation, get_status, request_check
+from cloudless.core.backups.wal.streams import complete_base_request
 from cloudless.core.keys import Kind
 from cloudless.core.model import BackupAttempt, BackupRepository
 from cloudless.core.reason_codes import Reason
@@ -148,7 +149,12 @@ async def _record_result(context: JobContext, record: BackupRepository, error: C
         locked = await context.update(record, mark_locked, now_ms)
         error = RepositoryLocked(error.message, hint=describe_lock(context.view, locked, operation, now_ms))
     reason = Reason(str(error), error.reason_code) if error else Reason()
-    await context.update(record, record_result, context.view, operation, get_status(record, operation), reason, now_ms)
+
+    def finish(current: BackupRepository) -> BackupRepository:
+        finished = record_result(current, context.view, operation, get_status(record, operation), reason, now_ms)
+        return complete_base_request(finished, record) if operation is Operation.BACKUP else finished
+
+    await context.update(record, finish)
 
 
 def _is_caused_by_lock(error: CloudlessError) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 
 from cloudless.core.backups.volumes.base_backups import list_bases, list_streams
 from cloudless.core.backups.volumes.schedule import is_requested
-from cloudless.core.backups.volumes.transitions import ERROR_LENGTH_MAX, Operation, add_request
+from cloudless.core.backups.volumes.transitions import ERROR_LENGTH_MAX, Operation, add_request, update_status
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.text.control_characters import escape_controls
@@ -96,6 +96,19 @@ def request_missing_base(repository: BackupRepository, now_ms: int) -> BackupRep
     if backup.failures or repository.verification.failures or now_ms - backup.finished_at_ms < BASE_RETRY_MS:
         return repository
     return add_request(repository, Operation.BACKUP)
+
+
+def complete_base_request(repository: BackupRepository, before: BackupRepository) -> BackupRepository:
+    """Complete the request of a stream that started during a backup, if that backup can be the stream's base.
+
+    `before` is the record at the start of the backup. With several new requests, one is a user's, so they stay pending.
+    """
+    stream, backup = find_open_stream(repository), repository.backup
+    if stream is None or find_stream(before, stream.id) is not None or backup.requested != backup.completed + 1:
+        return repository
+    if not list_bases(repository, stream):
+        return repository
+    return update_status(repository, Operation.BACKUP, completed=backup.requested)
 
 
 def record_upload(

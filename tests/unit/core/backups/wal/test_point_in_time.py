@@ -195,6 +195,26 @@ def test_streams_that_never_work_do_not_displace_the_archive(stage):
     assert [stream.id for stream in repository.wal.streams] == ["s1", f"new{streams.STREAMS_MAX - 1}"]
 
 
+@pytest.mark.parametrize(
+    ("captured_at_ms", "user_requests", "pending"), [(50_000, 0, 0), (48_000, 0, 1), (50_000, 1, 2)]
+)
+def test_a_stream_that_starts_during_a_backup_needs_another_only_without_a_base(
+    stage, captured_at_ms, user_requests, pending
+):
+    before = store(stage, backups=())
+    started = streams.start_stream(before, SECOND)
+    requested = update_status(started, Operation.BACKUP, requested=started.backup.requested + user_requests)
+    finished = replace(requested, snapshots=(snapshot("a", captured_at_ms),))
+    backup = streams.complete_base_request(finished, before).backup
+    assert backup.requested - backup.completed == pending
+
+
+def test_a_backup_does_not_complete_a_later_request_of_a_user(stage):
+    before = store(stage, SECOND)
+    requested = update_status(before, Operation.BACKUP, requested=before.backup.completed + 1)
+    assert streams.complete_base_request(requested, before) == requested
+
+
 def test_a_future_time_is_refused_but_todays_date_selects_the_present(stage):
     with pytest.raises(Conflict, match=r"future time; it is now 1970-01-01T00:01:30Z.*UTC"):
         select(stage, 3_659_999)
