@@ -24,7 +24,7 @@ _ADVICE = (
     "Store the recovery key outside the cluster now, for example in a password manager. It is not shown again. "
     "If you lose the cluster, you cannot restore any backup without the key."
 )
-_BRIEF_ADVICE = "Store it outside the cluster now. It is not shown again."
+_BRIEF_ADVICE = "Store it outside the cluster now. No later command shows it."
 
 
 def show_result_with_key(
@@ -68,10 +68,11 @@ def require_key_destination(client: Client, options: Options, key_file: Path | N
         raise UserError(f"cannot create {key_file}, because its directory is missing or not writable", hint=hint)
 
 
-def deliver_key(client: Client, key_file: Path | None, *, is_brief: bool) -> None:
-    """Deliver a pending key before a command continues. An interrupted attempt may have written the file already."""
+def deliver_key(client: Client, key_file: Path | None, *, is_brief: bool) -> str:
+    """Deliver and return a pending key before a command continues. An interrupted attempt may have written the file."""
     if not (key := fetch_recovery_key(client)):
-        return warn("another admin has received the recovery key in the meantime")
+        warn("another admin has received the recovery key in the meantime")
+        return ""
     if key_file is None:
         for line in ("", f"Recovery key: {key}", ""):
             click.echo(line)
@@ -80,6 +81,7 @@ def deliver_key(client: Client, key_file: Path | None, *, is_brief: bool) -> Non
     elif not _contains_key(key_file, key):
         _write_key(key_file, key)
     _confirm_delivery(client, key, key_file, _BRIEF_ADVICE if is_brief else _ADVICE)
+    return key
 
 
 def create_key_file(path: Path, key: str) -> None:

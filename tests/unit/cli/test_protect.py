@@ -1,11 +1,13 @@
 """The steps and the output of `protect`, and the conditions under which `volume cleanup` deletes a copy."""
 
 import json
+import sys
 from dataclasses import asdict, replace
 from types import SimpleNamespace
 
 import pytest
 
+from cloudless.cli.commands.protect.result_view import describe_next_step
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.protection.outcomes import build_outcome
 from cloudless.core.text.schedules import describe_cron
@@ -104,7 +106,7 @@ def test_the_key_and_the_backup_come_before_the_conversion(cluster):
 def test_the_plan_names_the_costs_and_changes_nothing(cluster, flags, exit_code):
     result = protect(cluster, *flags)
     assert (result.exit_code, cluster.written) == (exit_code, {})
-    for cost in ("Btrfs: pg", "write throughput", "fence", "84 s"):
+    for cost in ("Btrfs: pg", "write throughput", "cut off", "84 s"):
         assert cost in result.stdout + result.stderr
 
 
@@ -346,6 +348,15 @@ def shop(cluster, tmp_path, monkeypatch):
     add_outcome(cluster, "host", "Loss of h3", [("yes", "these services restart on other hosts: db")], ("h3",))
     add_outcome(cluster, "all-hosts", "Loss of all hosts", [("yes", "target shop has the volumes")])
     return cluster
+
+
+@pytest.mark.parametrize("redirected", ["stdout", "stderr", None])
+def test_the_last_lines_repeat_the_key_only_in_a_terminal(monkeypatch, redirected):
+    for name in ("stdout", "stderr"):
+        monkeypatch.setattr(getattr(sys, name), "isatty", lambda name=name: name != redirected)
+    plan = SimpleNamespace(namespace="shop", proposal=SimpleNamespace(recovery_key_saved=False))
+    text = " ".join(describe_next_step(plan, "THE-KEY", None, is_brief=True))
+    assert ("THE-KEY" in text) == (redirected is None)
 
 
 def test_the_first_run_fits_on_a_screen(shop):

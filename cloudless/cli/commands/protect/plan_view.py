@@ -173,7 +173,8 @@ def _describe_databases(plan: ProjectPlan, *, is_brief: bool) -> Iterator[str]:
         elif database.obstacle:
             yield f"{name}: the log cannot be streamed: {database.obstacle}."
         elif plan.wal_window_s or database.is_streamed:
-            yield f"{name}: stream the write-ahead log, so that you can restore any second of the last {window}."
+            action = "keep streaming" if database.is_streamed else "stream"
+            yield f"{name}: {action} the write-ahead log, so that you can restore any second of the last {window}."
             yield from database.backup_notes
             if not is_brief and (note := database.failover_note):
                 yield f"{note[0].upper()}{note[1:]}."
@@ -206,7 +207,7 @@ def _summarize_costs(plan: ProjectPlan) -> Iterator[str]:
     else:
         yield f"A backup can briefly pause writes. {_THROUGHPUT_COST}"
         yield _describe_failover_loss(proposal)
-        yield f"If a host is cut off for {proposal.stop_after_s:g} s, the fence stops its services with a standby."
+        yield f"If a host is cut off for {proposal.stop_after_s:g} s, it stops the services that have a standby."
     if _starts_streaming(plan):
         yield _LOG_COST
 
@@ -226,6 +227,8 @@ def _describe_costs(proposal: ProtectProjectResponse) -> Iterator[str]:
 
 
 def _describe_failover_loss(proposal: ProtectProjectResponse) -> str:
-    return (
-        f"A failover loses about {proposal.interval_s:g} s of writes, and {proposal.max_loss_s:g} s in the worst case."
+    loss = (
+        f"A failover loses about {proposal.interval_s:g} s of writes, and {proposal.max_loss_s:g} s in the worst case"
     )
+    has_replay = any(not database.obstacle and database.is_streamed for database in proposal.databases)
+    return f"{loss} (less with a streamed log)." if has_replay else f"{loss}."

@@ -119,13 +119,12 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
             set_up_destination(client, plan.destination, flags["notify"])
         if target_settings is not None:
             steps.add_target(client, plan, target_settings)
-        if not plan.proposal.recovery_key_saved:
-            deliver_key(client, key_file, is_brief=is_brief)
+        key = "" if plan.proposal.recovery_key_saved else deliver_key(client, key_file, is_brief=is_brief)
         steps.protect_project(client, plan, flags["wait_timeout"])
         click.echo(err=True)
         show_summary(options, namespace, check_protection(client, namespace), is_brief=is_brief)
         target = next((other for other in list_targets(client) if other.name == plan.target), None)
     written_key = None if plan.proposal.recovery_key_saved else key_file
     recovery = describe_recovery(target, written_key, flags) if target is not None else []
-    for line in ("", *recovery, *describe_next_step(plan, key_file, is_brief=is_brief)):
+    for line in ("", *recovery, *describe_next_step(plan, key, key_file, is_brief=is_brief)):
         click.echo(line, err=True)

@@ -6,6 +6,7 @@ The brief summary omits only the details that are no reason for a "no", "partly"
 from __future__ import annotations
 
 import shlex
+import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -79,21 +80,30 @@ def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Ma
         credentials = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and "
     elif target.url.startswith("sftp://"):
         variables = {"SFTP_KEY_FILE": flags["ssh_key_file"] or "SSH_KEY_FILE"}
+        credentials = "" if flags["ssh_key_file"] else "replace SSH_KEY_FILE with the target's SSH key, and "
     prefix = "".join(f"{name}={shlex.quote(value)} " for name, value in variables.items() if value)
     note = "" if key_file else " (KEY_FILE contains the recovery key)"
     command = f"{prefix}cloudless cluster create {arguments} USER@HOST..."
     return [f"To recover on new hosts, {credentials}run this command{note}:", f"  {command}"]
 
 
-def describe_next_step(plan: ProjectPlan, key_file: Path | None, *, is_brief: bool) -> list[str]:
+def describe_next_step(plan: ProjectPlan, key: str, key_file: Path | None, *, is_brief: bool) -> list[str]:
     check = f"run `cloudless protect {plan.namespace} --check`"
     if plan.proposal.recovery_key_saved:
         return [f"Next: {check} after you change the project or the cluster."]
     store = "Next: store the key, this command and the credentials in a password manager."
     advice = [store, f"For all details, {check}."] if is_brief else [f"{store} To check again, {check}."]
-    location = f"is in {key_file}" if key_file else 'is printed above, in the line that starts with "Recovery key:"'
     return [
-        f"The recovery key {location}. A recovery is impossible without it.",
+        f"The recovery key {_locate_key(key, key_file)}. A recovery is impossible without it.",
         *(warn_about_key_location(key_file) if key_file else ()),
         *advice,
     ]
+
+
+def _locate_key(key: str, key_file: Path | None) -> str:
+    """In a small terminal, the first output of the key has scrolled away."""
+    if key_file:
+        return f"is in {key_file}"
+    if key and sys.stdout.isatty() and sys.stderr.isatty():
+        return f"is {key} (as above)"
+    return 'is printed above, in the line that starts with "Recovery key:"'

@@ -37,6 +37,9 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
     except WaitTimeout as error:
         error.hint = "check `cloudless status`, and run the command again to complete the protection"
         raise
+    except KeyboardInterrupt:
+        report("the command was interrupted, but the finished steps remain; run it again to complete the protection")
+        raise
 
 
 def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
