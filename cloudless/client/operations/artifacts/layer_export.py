@@ -16,7 +16,6 @@ import shutil
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -120,6 +119,7 @@ class _LayerExport:
         self._known_ids = {diff_id[:_SHORT_ID_LENGTH] for diff_id in known.by_diff_id}
         self._new_ids = {diff_id[:_SHORT_ID_LENGTH] for diff_id in image.diff_ids} - self._known_ids
         self._docker = docker
+        self._details = docker.inspect(image.id)  # During a push, the engine responds much more slowly.
         self._registry = registry
         self._image = image
         self._known = known
@@ -150,10 +150,6 @@ class _LayerExport:
                     return ExportedImage(image, self._registry.paths)
                 self._registry.is_reported_as_present = (self._listed - self._missing).__contains__
         raise LayerExportError("Docker did not push all layers")
-
-    @cached_property
-    def _details(self) -> dict[str, Any]:
-        return self._docker.inspect(self._image.id)
 
     @property
     def _compresses_layers(self) -> bool:
