@@ -25,6 +25,8 @@ SUMMARY = (
         "keeps running while Docker Compose is measured. Every 20 ms, a prober requests a file from the last image "
         "layer. Downtime is the gap between old and new responses when only one service is deployed. No deployment "
         "is discarded.\n\n"
+        "The CLI's start takes about 20% of the time, the checks and the build 10%, and the image's export, upload and "
+        "load 25%. In the remaining time, the nodes' engines stop and start the containers.\n\n"
         "The last row is one service with a route. Its old task keeps serving while the new one is observed for five "
         "seconds."
     )),
@@ -114,7 +116,11 @@ SUMMARY = (
     ), method=(
         "pgbench runs with 8 clients at scale 40. The standby shares the database's disk and CPUs, so the protected "
         "throughput includes the cost of both nodes. First copies start with an empty page cache and include the "
-        "flush to disk. The reboot uses simulated tasks that write about 25 MB."
+        "flush to disk. The reboot uses simulated tasks that write about 25 MB.\n\n"
+        "Most of the cost is in the pool. For each commit, Btrfs writes its log twice and flushes the disk twice, "
+        "through a loop device. The share of this work is largest on a fast disk, such as this one. Filling the pool "
+        "file with zeros gains less than 10%, and only until Btrfs has used each block once, so cloudless omits it. "
+        "Turning off PostgreSQL's `wal_recycle` and `wal_init_zero` gains about 7%."
     )),
     Layout(("hosts",), "The first protect", "A shop with 50 MB of data in three volumes runs on three hosts.", (
         Table(("Measurement", "Current release", "Release 0.13"), (
@@ -143,7 +149,11 @@ SUMMARY = (
         )),
     ), method=(
         "Each idle figure is extrapolated from one minute, shortly after the deployment and without encryption. It "
-        "omits the hourly transfer of unchanged volumes. The slow host also runs a coordinator, and runs no cloudless "
+        "omits the hourly transfer of unchanged volumes. Without a project, etcd uses half of the CPU time, the "
+        "coordinators a third and the agents a tenth, mostly for heartbeats. With volumes, etcd commits the renewal of "
+        "the standbys every ten seconds, and each agent tests its disk and its pool. These flushes cause nearly all "
+        "writes.\n\n"
+        "The slow host also runs a coordinator, and runs no cloudless "
         "service while Docker Compose is measured. `compose restart` returns later, because it observes the new task. "
         "pgbench runs with 8 clients at scale 10, three times for one minute in each mode. Both hosts and the backup "
         "target share its disk and CPUs, so single runs vary widely."

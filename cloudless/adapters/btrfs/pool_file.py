@@ -6,6 +6,7 @@ The file is always fully allocated, because a write to a hole fails on a full di
 from __future__ import annotations
 
 import errno
+import mmap
 import os
 import struct
 import subprocess
@@ -19,6 +20,8 @@ from cloudless.adapters.btrfs.support import find_program
 from cloudless.adapters.host.durable_files import sync_directory
 
 COMMAND_TIMEOUT_S = 120.0
+_NODE_SIZE_OPTION = f"--nodesize={mmap.PAGESIZE}"
+"""Each fsync writes several tree nodes twice, so databases commit faster with the smallest possible nodes."""
 _DEV_INFO, _DEV_INFO_ARGUMENTS = 0xD000941E, struct.Struct("Q16xQQ4056x")
 
 
@@ -36,7 +39,7 @@ class PoolFile:
         try:
             temporary.touch(mode=0o600, exist_ok=False)
             _allocate(temporary, size_bytes)
-            _run("mkfs.btrfs", "--quiet", "--nodiscard", "--label", "cloudless-pool", temporary)
+            _run("mkfs.btrfs", "--quiet", "--nodiscard", "--label", "cloudless-pool", _NODE_SIZE_OPTION, temporary)
             _allocate(temporary, size_bytes)
             os.link(temporary, self.path)
         finally:
