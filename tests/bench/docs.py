@@ -17,8 +17,6 @@ from tests.bench.table import number
 
 RESULT = ROOT / "docs/results/bench.json"
 WIDTH = 120
-_LIBRARIES = ("python", "grpcio", "protobuf", "etcd")
-_COMMON_VERSIONS = ("cloudless", "commit", *_LIBRARIES)
 _INTRODUCTION = """\
 # Performance
 
@@ -26,17 +24,32 @@ This page shows how fast cloudless is and how much memory it uses in a small clu
 during releases and failures, see the [site scorecard](faults.md#site-scorecard). The cost of
 [held requests](../results/README.md#held-requests) is measured separately.
 
-All hosts run on [one machine](#test-environment) and compete for its CPUs, with no network latency.
+All hosts of a benchmark share one [test machine](#test-environment) and compete for its CPUs, with no network latency.
 Comparisons are therefore more meaningful than absolute times. Repeated measurements show the median.
 """
 _REPORT_INTRODUCTION = """\
 # Benchmark report
 
 This generated report adds the project's goals, CPU costs and a large cluster to the
-[performance page](../reference/performance.md). All processes share [one machine](#test-environment), and repeated
-measurements show the median. Each figure comes from the latest run of its benchmark, which can predate this release.
+[performance page](../reference/performance.md), and comes from the same
+[test environment](../reference/performance.md#test-environment). Repeated measurements show the median.
 """
-_SAME_MACHINE = "The [performance page](../reference/performance.md#test-environment) describes the machine."
+_ENVIRONMENT = """\
+## Test environment
+
+The figures in this manual come from several virtual machines, each with 2 CPUs, 24 GB of memory and Debian 12. Their
+AMD EPYC and Intel Xeon processors differ in speed. A result and its baseline always come from the same machine, but
+times from different benchmarks are not comparable. Each figure is from the latest run of its benchmark, which can
+predate this release. The [stored results](../results/README.md) record the processor, versions and date of each run.
+
+The [benchmark report](../results/benchmarks.md) adds results for a large cluster. To repeat the measurements, check the
+[requirements](../results/README.md#run-the-benchmarks) and run this command in a clone of the repository:
+
+```sh
+scripts/bench {sections}
+```
+"""
+"""The manual's only description of the test machines. A test compares it with the stored results."""
 _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a processor": "{}% of one CPU"}
 """Display formats for units in the stored results. Any other unit is printed unchanged after the number."""
 
@@ -44,7 +57,8 @@ _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a proces
 def page_of(result: Result) -> str:
     """Return docs/reference/performance.md."""
     sections = (line for layout in SUMMARY for line in _section(layout, result))
-    return "\n".join([_INTRODUCTION, *sections, *_summarize_environment(result)])
+    names = sorted({name for layout in SUMMARY for name in layout.sections})
+    return "\n".join([_INTRODUCTION, *sections, _ENVIRONMENT.format(sections=" ".join(names))])
 
 
 def report_of(result: Result) -> str:
@@ -57,7 +71,7 @@ def report_of(result: Result) -> str:
         *_goals("Missed goals", layouts, result, met=False),
         *(line for layout in layouts for line in _section(layout, result)),
         *_goals("Goals that are met", layouts, result, met=True),
-        *_environment(result),
+        *_failures(result),
     ]
     return "\n".join(lines)
 
@@ -84,7 +98,7 @@ def _goals(title: str, layouts: Iterable[Layout], result: Result, *, met: bool) 
         )
         for layout in layouts
         for figure in layout.figures(result).values()
-        if figure["met"] is met
+        if figure["met"] is met and not (met and layout.is_regression_check)
     ]
     yield from (f"## {title}", "")
     yield from (*_head("Measurement", "Benchmark", "Result", "Goal", "Stretch goal"), *rows) if rows else ["None."]
@@ -104,57 +118,10 @@ def _capitalize(text: str) -> str:
     return text if text.startswith(("etcd", "cloudless", "gRPC")) else text[0].upper() + text[1:]
 
 
-def _summarize_environment(result: Result) -> Iterator[str]:
-    names = sorted({name for layout in SUMMARY for name in layout.sections})
-    sections = {key: section for key, section in result["sections"].items() if section_name(key) in names}
-    *earlier, newest = sorted({section["versions"]["cloudless"] for section in sections.values()})
-    versions = f"{', '.join(earlier)} and {newest}" if earlier else newest
-    yield from ("## Test environment", "")
-    by_machine = _group_by_machine(sections)
-    for machine, keys in by_machine.items():
-        listed = ", ".join(f"`{key}`" for key in keys)
-        yield from _paragraph(machine if len(by_machine) == 1 else f"{listed}: {machine}")
-    yield from _paragraph(
-        f"The figures are from cloudless {versions}. The [benchmark report](../results/benchmarks.md) has the version "
-        "and date of each run, and results for a large cluster. To repeat the measurements, check the "
-        "[requirements](../results/README.md#run-the-benchmarks) and run this command in a clone of the repository:"
-    )
-    yield from ("```sh", f"scripts/bench {' '.join(names)}", "```", "")
-
-
-def _environment(result: Result) -> Iterator[str]:
-    """Describe when, where and on which version each section was measured."""
-    yield from ("## Test environment", "")
-    by_machine = _group_by_machine(result["sections"])
-    for machine, keys in by_machine.items():
-        yield from _paragraph(machine if len(by_machine) > 1 else _SAME_MACHINE)
-        yield from _head("Benchmark", "Date (UTC)", "cloudless version", "Commit")
-        for key, section in ((key, result["sections"][key]) for key in keys):
-            date, versions = section["date"].replace("T", " ").rstrip("Z"), section["versions"]
-            yield _row(f"`{key}`", date, versions["cloudless"], versions["commit"])
-        yield ""
+def _failures(result: Result) -> Iterator[str]:
     for key, section in result["sections"].items():
-        if tools := [f"{name} {value}" for name, value in section["versions"].items() if name not in _COMMON_VERSIONS]:
-            yield from _paragraph(f"The benchmark `{key}` also used {', '.join(tools)}.")
         if "failed" in section:
             yield from _paragraph(f"The benchmark `{key}` could not be measured: {section['failed']}")
-
-
-def _group_by_machine(sections: dict[str, Any]) -> dict[str, list[str]]:
-    by_machine: dict[str, list[str]] = {}
-    for key, section in sections.items():
-        by_machine.setdefault(_describe_machine(section), []).append(key)
-    return by_machine
-
-
-def _describe_machine(section: dict[str, Any]) -> str:
-    machine, versions = section["machine"], section["versions"]
-    software = ", ".join(f"{name} {versions[name]}" for name in _LIBRARIES if name in versions)
-    return (
-        f"These benchmarks ran on a machine with {machine['cpus']} CPUs ({machine['cpu_model']}) and "
-        f"{machine['memory_mb'] / 1024:.0f} GB of memory. The operating system was {machine['system']} with Linux "
-        f"{machine['kernel']}. The software versions were {software}."
-    )
 
 
 def _paragraph(text: str) -> Iterator[str]:

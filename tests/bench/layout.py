@@ -41,7 +41,8 @@ class Table:
 class Layout:
     """A section of the page. `sections` lists the benchmark sections that supply its figures.
 
-    `text` is printed before the tables, and `method` is printed after them.
+    `text` is printed before the tables, and `method` is printed after them. The goal of a regression check compares
+    with an earlier release, and is listed only if it is missed.
     """
 
     sections: tuple[str, ...]
@@ -49,6 +50,7 @@ class Layout:
     text: str = ""
     tables: tuple[Table, ...] = ()
     method: str = ""
+    is_regression_check: bool = False
 
     def figures(self, result: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Return the figures from the listed benchmark sections, keyed by name."""
@@ -58,20 +60,17 @@ class Layout:
 
 # fmt: off
 LAYOUTS = (
-    Layout(("starts",), "Starting 100 containers",
-        "The current release and release 0.8.0 take turns, each in a new cluster with three coordinators and three "
-        "nodes. The start is CPU-bound, because all hosts share the CPUs of the test machine.", (
-        Table(("Measurement", "Current release", "Release 0.8.0"), tuple(
-            (label, name, f"{name}_baseline") for label, name in (
-                ("Time until all containers run", "start"),
-                ("CPU time of Docker", "docker"),
-                ("CPU time of the agents and their DNS servers", "agents"),
-                ("CPU time of the agents' `nft`, `ip` and `iptables` commands", "tools"),
-                ("CPU time of the coordinators", "coordinators"),
-                ("CPU time of the etcd members", "etcd"),
-            )
+    Layout(("starts",), "CPU cost of starting 100 containers",
+        "The cluster has three coordinators and three nodes. The start is CPU-bound, and the performance page has its "
+        "[duration](../reference/performance.md#comparison-with-docker-swarm).", (
+        Table(("Processes", "CPU time"), (
+            ("Docker", "docker"),
+            ("The agents and their DNS servers", "agents"),
+            ("The agents' `nft`, `ip` and `iptables` commands", "tools"),
+            ("The coordinators", "coordinators"),
+            ("The etcd members", "etcd"),
         )),
-    )),
+    ), is_regression_check=True),
     Layout(("growth",), "200 nodes and 5,000 tasks",
         "Three coordinators run 1,000 workloads with five replicas each. One process simulates all agents, whose "
         "tasks start immediately.", (

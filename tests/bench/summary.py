@@ -81,15 +81,15 @@ SUMMARY = (
         "standalone server reuses its connections."
     )),
     Layout(("proxy",), "Cost of the request log",
-        "Release 0.13 has no request IDs, stored requests or response times. Each release runs on one node with one "
-        "route, whose task responds immediately.", (
-        Table(("Measurement", "Current release", "Release 0.13", "Relative to 0.13"), (
-            ("HTTPS GET requests", "gets", "gets_baseline", "gets_ratio%"),
+        "One node has one route, whose task responds immediately. The baseline is a release without request IDs, "
+        "stored requests and response times.", (
+        Table(("Measurement", "Result", "Baseline"), (
+            ("HTTPS GET throughput, relative to the baseline", "gets_ratio%"),
             ("CPU time of Caddy per request", "caddy_cpu", "caddy_cpu_baseline"),
             ("CPU time of the agent per request", "agent_cpu", "agent_cpu_baseline"),
         )),
     ), method=(
-        "The releases take turns, and their agents read the log during the load. The load generator and the task "
+        "Both releases take turns, and their agents read the log during the load. The load generator and the task "
         "share the CPUs with the proxy."
     )),
     Layout(("encryption",), "Encryption between nodes",
@@ -123,29 +123,27 @@ SUMMARY = (
         "Turning off PostgreSQL's `wal_recycle` and `wal_init_zero` gains about 7%."
     )),
     Layout(("hosts",), "The first protect", "A shop with 50 MB of data in three volumes runs on three hosts.", (
-        Table(("Measurement", "Current release", "Release 0.13"), (
-            ("Time until `protect` returns", "protect", "protect_baseline"),
-            ("Lines of output, without the progress", "protect_lines", "protect_lines_baseline"),
+        Table(("Measurement", "Result"), (
+            ("Time until `protect` returns", "protect"),
+            ("Lines of output, without the progress", "protect_lines"),
         )),
     ), method=(
-        "The shop has PostgreSQL, and three images that share a base of 470 MB. The target is an SFTP server. Each "
-        "release is measured once, in a new cluster. The command is CPU-bound here. The largest costs are restic's key "
+        "The shop has PostgreSQL, and three images that share a base of 470 MB. The target is an SFTP server. The "
+        "command is measured once, in a new cluster, and is CPU-bound here. The largest costs are restic's key "
         "derivation for seven new repositories, the standby nodes' loading of the images, and the images' upload."
     )),
     Layout(("hosts",), "Idle and slow hosts", "The idle figures are totals for three hosts with all their processes.", (
         Table(("Idle cluster", "CPU", "Disk writes per day", "Skipped replication cycles"), (
             ("No project", "empty_cpu", "empty_writes"),
             ("Twenty unchanged protected volumes", "volumes_cpu", "volumes_writes", "volumes_skipped%"),
-            ("No project, release 0.13", "empty_baseline_cpu", "empty_baseline_writes"),
-            ("Twenty unchanged protected volumes, release 0.13", "volumes_baseline_cpu", "volumes_baseline_writes"),
             ("Ten protected PostgreSQL projects", "projects_cpu", "projects_writes", "projects_skipped%"),
         )),
         Table(("Time until PostgreSQL accepts clients", "cloudless", "Docker Compose"), (
             ("All ten projects, after a power cut of their host and the leader", "recovery"),
             ("A restart on a host with a quarter of a core", "restart", "restart_baseline"),
         )),
-        Table(("pgbench on a protected volume", "With a streamed log", "Without"), (
-            ("Transactions", "streaming", "streaming_baseline"),
+        Table(("pgbench on a protected volume", "Relative to a standby alone"), (
+            ("Transactions with a streamed log", "streaming_ratio%"),
         )),
     ), method=(
         "Each idle figure is extrapolated from one minute, shortly after the deployment and without encryption. It "

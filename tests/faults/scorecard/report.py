@@ -99,7 +99,7 @@ must run the previous version, and `up` must name the cause and exit with an err
 `compose history` must show the failed release and a healthy rollback, and the webhook must be notified, unless `up`
 refused the image without creating a release.
 
-Each row is a single measurement. The [stored results](../results/README.md) have the details.
+Each row is a single measurement in the [test environment](performance.md#test-environment).
 """
 
 
@@ -122,14 +122,12 @@ def format_line(row: Row, score: Score) -> str:
 
 
 def render_section(results: dict[str, Any]) -> str:
-    runs = "".join(sorted(set(map(_describe_run, results.values()))))
     return (
         _INTRODUCTION
         + _render_table(INCIDENT_ROWS, results, _render_row)
         + _PLANNED_CHANGES
         + _render_table(PLANNED_ROWS, results, _render_planned_row)
         + _METHOD
-        + runs
         + render_database_section(results)
         + alerting_report.render_section(results)
         + slow_routes_report.render_section(results)
@@ -184,11 +182,3 @@ def _format_hold_figures(score: Score) -> tuple[str, ...]:
 
 def _format_losses(score: Score) -> str:
     return "unknown" if score.lost_writes is None else f"{score.lost_writes} of {score.acknowledged_writes}"
-
-
-def _describe_run(result: dict[str, Any]) -> str:
-    machine = result["machine"]
-    return (
-        f"The run of {result['date']} used cloudless {result['versions']['cloudless']} on {machine['cpus']} CPUs "
-        f"({machine['cpu_model']}).\n"
-    )

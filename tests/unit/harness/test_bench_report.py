@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from tests.bench.results import merge
 from tests.bench.sections import backup, deploy, memory, proxy, starts, volumes
 from tests.bench.summary import SUMMARY
 from tests.bench.table import bar_text, number
+from tests.faults.scorecard.row import Score
 
 STORED = ROOT / "docs/results/bench.json"
 
@@ -124,19 +126,22 @@ def test_idle_memory_is_compared_with_the_budget() -> None:
     }
 
 
-def test_a_section_measured_again_is_merged_with_its_own_date_and_machine() -> None:
+def test_a_section_measured_again_is_merged_with_its_own_date_and_version() -> None:
     old = merge(build_result(key="starts"), build_result(Figure("old", "old", "s", (1.0,), at_most(0))))
     new = build_result(Figure("new", "new", "s", (1.0,), at_most(0)), version="0.1.1", date="2026-02-03T04:05Z")
-    new["machine"]["cpus"] = 64
-    page = report_of(merge(old, new))
+    merged = merge(old, new)
+    runs = {key: (section["date"], section["versions"]["cloudless"]) for key, section in merged["sections"].items()}
+    assert runs == {"growth": ("2026-02-03T04:05Z", "0.1.1"), "starts": ("2026-01-02T03:04Z", "0.1.0")}
+    page = report_of(merged)
     assert ("| Old |" in page, "| New |" in page) == (False, True)
-    order = (
-        "64 CPUs",
-        "| `growth` | 2026-02-03 04:05 | 0.1.1 | abc |",
-        " 2 CPUs",
-        "| `starts` | 2026-01-02 03:04 | 0.1.0",
-    )
-    assert sorted(order, key=page.index) == list(order)
+    assert "2026" not in page
+
+
+@pytest.mark.parametrize(("time_s", "is_listed"), [(10, False), (20, True)])
+def test_the_comparison_with_an_earlier_release_is_listed_only_after_a_regression(time_s, is_listed):
+    current, baseline = ([dict.fromkeys(starts.MEASUREMENTS, value)] for value in (time_s, 10))
+    page = report_of(build_result(*starts.build_figures(current, baseline), key="starts"))
+    assert (starts.BASELINE in page) is is_listed
 
 
 def test_steps_replace_only_their_own_figures() -> None:
@@ -149,11 +154,16 @@ def test_steps_replace_only_their_own_figures() -> None:
     assert list_figures(merge(merged, complete)) == {"peers": {"one": 1.0, "list": 1.0}}
 
 
-def test_figures_of_an_older_version_are_shown_with_that_version() -> None:
-    old = build_result(Figure("old", "old", "s", (1.0,), at_most(0)), version="0.9.0")
-    page = report_of(merge(old, build_result(key="starts", version="0.12.0")))
-    assert "| Old |" in page
-    assert "| 0.9.0 |" in next(line for line in page.splitlines() if line.startswith("| `growth` |"))
+def test_the_description_of_the_test_machines_fits_all_stored_results() -> None:
+    bench, site, apps = (
+        json.loads(STORED.with_stem(name).read_text(encoding="utf-8")) for name in ("bench", "site", "apps")
+    )
+    description = read_section(page_of(bench), "Test environment")
+    for run in (*bench["sections"].values(), *site.values(), *apps.values()):
+        machine = run["machine"]
+        assert f"{machine['cpus']} CPUs, {machine['memory_mb'] / 1024:.0f} GB of memory" in description
+        assert machine["system"].replace("GNU/Linux ", "").partition(" (")[0] in description
+        assert " ".join(machine["cpu_model"].replace("(R)", "").split()[:2]) in description
 
 
 def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
@@ -168,21 +178,26 @@ def test_the_readme_matches_the_stored_results() -> None:
     stored, scores = (json.loads(path.read_text(encoding="utf-8")) for path in (STORED, SCORES))
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     assert readme == update_readme(readme, stored, scores), "regenerate the README with scripts/bench --redraw"
+    assert "| unknown |" not in readme
 
 
 def test_the_readme_shows_only_the_headlines_that_were_measured() -> None:
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    note = "The site returned after 20.1 to 31.5 s (median 28.0 s)."
     scores = {
-        "power-cut": {"score": {"failed_s": 7, "lost_writes": 1, "acknowledged_writes": 9, "missed_goals": []}},
-        "pg-power-cuts": {"score": {"lost_s": 2.5, "missed_goals": ["A failover lost too many commits."]}},
-        "upgrade": {"score": {"failed_s": None, "lost_writes": None, "missed_goals": ["The setup failed."]}},
+        "release-1": Score(failed_s=0, longest_wait_s=8.5, lost_writes=0, acknowledged_writes=9),
+        "crash": Score(failed_requests=3, failed_s=7, lost_writes=1, acknowledged_writes=9),
+        "pg-power-cuts": Score(lost_s=2.5, missed_goals=["A failover lost too many commits."], notes=[note]),
+        "upgrade": Score(missed_goals=["The setup failed."]),
     }
-    text = update_readme(readme, build_result(*build_deploy_figures(), key="deploy"), scores)
-    assert "no streamed log | 7 s | 1 of 9 |" in text
-    assert "lost at most 2.5 s of commits (**goal missed**)" in text
-    assert "(**goal missed**) | unknown | unknown |" in text
-    assert "built and running in 6 s." in text
-    assert "| A good release" not in text
+    stored = {name: {"score": asdict(score)} for name, score in scores.items()}
+    text = update_readme(readme, build_result(*build_deploy_figures(), key="deploy"), stored)
+    assert "with a volume | 1 | No errors, but a wait of up to 8.5 s | 0 of 9 |" in text
+    assert "| Errors for 7 s | 1 of 9 |" in text
+    assert "(**goal missed**) | 3 | An outage of up to 31.5 s | The last 2.5 s |" in text
+    assert "(**goal missed**) | 3 | unknown | unknown |" in text
+    assert "built and running in 6 s, compared with 2 s for Docker Compose" in text
+    assert "| All servers reboot" not in text
     assert "An idle agent uses" not in text
 
 
