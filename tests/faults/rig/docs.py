@@ -32,7 +32,8 @@ _FAULT_TESTS = """
 Each test injects a fault into a real cluster while clients read and write. It passes only if the cluster recovers in
 time, no acknowledged write to the cluster state is lost, all coordinators agree, and unrelated tasks keep running.
 
-"Longest write pause" is the longest time in which the cluster acknowledged no write. An empty cell means that it was not measured. [faults.json](../results/faults.json) has all dates and measurements.
+"Longest write pause" is the longest time in which the cluster acknowledged no write. An empty cell means that it
+was not measured. [faults.json](../results/faults.json) has all dates and measurements.
 
 To reproduce a fault in a clone of the repository, pass its number or a part of its test's name:
 

@@ -10,6 +10,7 @@ import pytest
 from cloudless.cli.machines import key_replacement
 from cloudless.cli.options.volume_backups import parse_time_ms
 from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.core.backups.volumes.policies import KEPT_BACKUPS_MAX
 from cloudless.errors import Denied
 from tests.unit.cli.option_effects_fixtures import sent
 from tests.unit.cli.volume_backups_fixtures import S3, answer, restoring
@@ -54,6 +55,10 @@ def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinat
     assert "can hide a failed dump" in result.stderr
 
 
+def test_the_help_states_the_retention_limit_that_the_cluster_enforces(run):
+    assert f"add up to at most {KEPT_BACKUPS_MAX}." in " ".join(run("backup enable --help").stdout.split())
+
+
 @pytest.mark.parametrize(
     "line",
     [
@@ -62,6 +67,8 @@ def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinat
         "target add t /backups --region north",
         "enable",
         "enable shop/",
+        "enable data --keep-last 0",
+        f"enable data --keep-daily {KEPT_BACKUPS_MAX + 1}",
         "key --replace",
         "key --leaked",
         "key --check key --replace --save-key new",

@@ -15,7 +15,8 @@ from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_backups import parse_command, save_key_option
 from cloudless.cli.options.volume_names import resolve_with_prompt
 
-_COUNT = click.IntRange(0, 10_000)
+_KEPT_BACKUPS_MAX = 200
+_COUNT = click.IntRange(0, _KEPT_BACKUPS_MAX)
 _all_option = click.option(
     "--all",
     "all_volumes",
@@ -42,7 +43,12 @@ _all_option = click.option(
 )
 @click.option("--schedule", metavar="CRON", help="Cron expression. Default: '0 3 * * *'.")
 @click.option("--time-zone", metavar="ZONE", help="Time zone of the schedule, such as Europe/Berlin. Default: UTC.")
-@click.option("--keep-last", type=_COUNT, metavar="N", help="Keep the N newest backups. Default: 3.")
+@click.option(
+    "--keep-last",
+    type=click.IntRange(1, _KEPT_BACKUPS_MAX),
+    metavar="N",
+    help=f"Keep the N newest backups. The four --keep options can add up to at most {_KEPT_BACKUPS_MAX}. Default: 3.",
+)
 @click.option("--keep-daily", type=_COUNT, metavar="N", help="Keep N daily backups. Default: 7.")
 @click.option("--keep-weekly", type=_COUNT, metavar="N", help="Keep N weekly backups. Default: 4.")
 @click.option("--keep-monthly", type=_COUNT, metavar="N", help="Keep N monthly backups. Default: 6.")
