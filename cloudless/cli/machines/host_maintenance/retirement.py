@@ -4,7 +4,8 @@ The steps are:
 
 1. Move the unprotected volumes and the backups, drain the node, and wait until the cluster no longer needs it.
 2. Check again that nothing is left. Up to this point, `node uncordon` returns the host to service.
-3. Uninstall the agent, remove the coordinator from the cluster, and revoke both identities.
+3. Uninstall the agent, remove the host's address from the other hosts, remove the coordinator from the cluster, and
+   revoke both identities.
 4. Uninstall the coordinator, close the other hosts' firewalls, and remove the node.
 5. Remove the program, and the data if requested.
 
@@ -24,7 +25,8 @@ from cloudless.cli.machines.host_maintenance import host_cleanup
 from cloudless.cli.machines.host_maintenance import retirement_plan as checks
 from cloudless.cli.machines.host_maintenance.backup_transfer import copy_state_backups, move_backups
 from cloudless.cli.machines.host_maintenance.plan import HostPlan, explain_failure, format_names
-from cloudless.cli.machines.host_maintenance.retired_access import list_host_logins, replace_in_context
+from cloudless.cli.machines.host_maintenance.retired_access import list_host_logins, replace_in_contexts
+from cloudless.cli.machines.host_maintenance.retired_addresses import remove_from_hosts
 from cloudless.cli.machines.host_maintenance.unmanaged_data import list_data_owners
 from cloudless.cli.machines.preparation.firewall import remove_peer_rules
 from cloudless.cli.machines.remote_host import Machine
@@ -87,7 +89,7 @@ class HostRetirement:
         if self._machine and self._host.member:
             plan.steps.append("Copy the host's backups of the cluster state to another coordinator")
         if self._host.ids:
-            plan.steps.append("Remove the host from the cluster and from the firewall rules of the other hosts")
+            plan.steps.append("Remove the host from the cluster and from the settings and firewalls of the other hosts")
         plan.steps.append("Revoke the host's certificates")
         if self._machine:
             self._plan_cleanup(plan, self._machine, contents)
@@ -227,8 +229,9 @@ class HostRetirement:
             self._close_firewalls()
         for line in self._uninstall(AGENT):
             report(line)
+        replace_in_contexts(self._options, self._client, host.ids.get(COORDINATOR, host.name), host.address)
+        remove_from_hosts(self._client, self._hosts, host, self._others)
         if host.member:
-            replace_in_context(self._options, self._client, host.member.name, host.address)
             report(f"removing coordinator {host.member.name}")
             retirement.remove_coordinator(self._options, host.member.name)
         self._revoke_identities()

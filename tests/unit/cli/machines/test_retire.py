@@ -183,7 +183,7 @@ def test_the_context_gets_the_addresses_of_the_other_coordinators(monkeypatch):
     monkeypatch.setattr(
         retired_access, "probe_coordinators", lambda *_: {"h1": "192.0.2.1:7380", "h2": "192.0.2.2:7380"}
     )
-    retired_access.replace_in_context(settings, None, "h1", "198.51.100.1")
+    retired_access.replace_in_contexts(settings, None, "h1", "198.51.100.1")
     assert settings.find_context().coordinators == settings.coordinators == ("192.0.2.2:7380",)
     assert settings.find_context().join_addresses == ("192.0.2.2:8070",)
 
