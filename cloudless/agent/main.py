@@ -9,6 +9,7 @@ import sys
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING
 
+from cloudless.adapters.data_location.move import DataMover
 from cloudless.adapters.host.malloc_tuning import limit_arenas, trim_heap_periodically
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import report_fatal_error
@@ -31,6 +32,7 @@ def main(*, supervised: bool = False) -> int:
     try:
         settings = read_agent_settings()
         start_observability("agent", settings)
+        DataMover(settings.data_dir, settings.disk_reserve_mb).prepare_start()
         gc.disable()  # Imports create little garbage, and a restart must fit within the volume fences.
         # Imported late so that invalid settings are reported without waiting for gRPC to load.
         from cloudless.agent.runtime import run_agent

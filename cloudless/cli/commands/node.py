@@ -34,6 +34,10 @@ LISTED_NODES_MAX = 5
             "cloudless.cli.commands.hosts.add:add",
             "Install cloudless on hosts over SSH and add them to the cluster.",
         ),
+        "move-data": (
+            "cloudless.cli.commands.hosts.move_data:move_data",
+            "Move a node's volumes and other data to another disk.",
+        ),
         "reboot": ("cloudless.cli.commands.hosts.reboot:reboot", "Reboot hosts over SSH, one at a time."),
         "retire": (
             "cloudless.cli.commands.hosts.retire:retire",

@@ -98,6 +98,10 @@ def run_coordinator(ctx: click.Context, env_files: tuple[Path, ...], supervised:
     cls=LazyGroup,
     lazy={
         "install": (f"{_INSTALL_MODULE}:install_agent", "Install an agent as a service on this host."),
+        "move-data": (
+            "cloudless.cli.commands.agent_data:move_agent_data",
+            "Run one step of `node move-data` on this host.",
+        ),
         "uninstall": (f"{_INSTALL_MODULE}:uninstall_agent", "Drain the node and remove the agent service."),
     },
 )

@@ -20,6 +20,8 @@ from pathlib import Path
 
 import click
 
+from cloudless.adapters.data_location.attachment import attach_data
+from cloudless.adapters.data_location.record import load_record
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState
 from cloudless.adapters.host.durable_files import atomic_writer, remove_durably, write_durably
 from cloudless.adapters.pki.cluster_key_store import Vault
@@ -94,6 +96,7 @@ class Installer:
         desired = _resolve_service_settings(options, file)
         environ = {"PATH": PATH, **desired}
         settings = _read_settings(role, environ)
+        _attach_agent_data(settings)
         bootstraps = _is_bootstrapping(settings)
         if bootstraps:
             self._require_data(settings)
@@ -160,6 +163,7 @@ class Installer:
         role, systemd = options.role, Systemd(self.layout.booted)
         environ = {"PATH": PATH, **_resolve_service_settings(options, SettingsFile(self.layout.settings_file(role)))}
         settings = _read_settings(role, environ)
+        _attach_agent_data(settings)
         if not systemd.is_available or systemd.read_state(unit_name(role)).is_stopped:
             self._prepare(settings, environ)
         if token and (identity := IdentityDir(settings.identity_dir).load()) is not None:
@@ -375,6 +379,12 @@ def _token_command(settings: CoordinatorSettings | AgentSettings) -> str:
     """
     role = COORDINATOR if isinstance(settings, CoordinatorSettings) else AGENT
     return f"cloudless token create --role {role} --name {settings.node_id}"
+
+
+def _attach_agent_data(settings: CoordinatorSettings | AgentSettings) -> None:
+    """Raise HostNotReady if the agent's data is on a missing disk. The host would otherwise get a new identity."""
+    if isinstance(settings, AgentSettings):
+        attach_data(load_record(settings.data_dir))
 
 
 def _is_bootstrapping(settings: CoordinatorSettings | AgentSettings) -> bool:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import PurePosixPath
 
-from cloudless.cli.install.service_paths import Layout
+from cloudless.adapters.data_location.record import MOVED_MARKER, RECORD_FILE, STORE, STORE_ID, DataLocation
+from cloudless.cli.install.service_paths import AGENT, Layout
 from cloudless.cli.machines.cluster_hosts import read_directories
+from cloudless.cli.machines.host_maintenance.data_move import read_location
 from cloudless.cli.machines.install_bundle import PROGRAM, PROGRAMS_DIR
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.errors import Conflict
@@ -78,9 +80,26 @@ rm -rf --one-file-system {_CACHE_DIR} || true  # It may be a mount point."""
     machine.run_script(script, f"remove {PROGRAMS_DIR}")
 
 
-def delete_data(machine: Machine, roles: Iterable[str], directories: list[str]) -> None:
+def delete_data(machine: Machine, roles: Collection[str], directories: list[str]) -> None:
     """Delete the data and the settings of uninstalled services. The script finishes even if the connection breaks."""
     require_deletable(directories)
     files = [str(path) for role in roles for path in (_LAYOUT.settings_file(role), _LAYOUT.build_file(role))]
-    script = f"set -- {shlex.join(directories)}{_DELETE_DIRECTORIES}rm -f {shlex.join(files)}"
+    moved = _build_moved_data_deletion(read_location(machine)) if AGENT in roles else ""
+    script = f"set -- {shlex.join(directories)}{_DELETE_DIRECTORIES}{moved}rm -f {shlex.join(files)}"
     machine.run_script(script, "delete the data")
+
+
+def _build_moved_data_deletion(location: DataLocation) -> str:
+    """Return the commands that delete what `node move-data` has created, including its old and partial copies."""
+    lines = []
+    if location.disk:
+        data_dir = shlex.quote(location.data_dir)
+        lines += [f"! mountpoint -q {data_dir} || umount {data_dir}", f"rm -f {data_dir}/{MOVED_MARKER}"]
+        lines.append(f"rmdir {data_dir} 2>/dev/null || true")
+    for disk, store_id in ((location.disk, location.store_id), (location.target, location.target_id)):
+        if disk:
+            store = shlex.quote(f"{disk}/{STORE}")
+            lines.append(f"! grep -qsx {shlex.quote(store_id)} {store}/{STORE_ID} || rm -rf {store}")
+    if location.old_copy:
+        lines.append(f"rm -rf {shlex.quote(str(location.old_copy_root))}")
+    return "".join(f"{line}\n" for line in (*lines, f"rm -f {RECORD_FILE}"))

@@ -12,9 +12,10 @@ The records are deleted only after the last host, so a repeated command skips th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Protocol
 
 from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts
 from cloudless.cli.machines.host_maintenance import host_boot
@@ -40,6 +41,16 @@ from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 
 
+class BootStep(Protocol):
+    """Work that a host does after its boot, before its agent connects."""
+
+    def request(self, machine: Machine) -> None: ...
+
+    def cancel(self, machine: Machine) -> None: ...
+
+    def wait(self, machine: Machine, keep_silent: Callable[[], None]) -> None: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Target:
     """A connected host. `record` is from an interrupted run, and `is_requested` is set once its reboot has started."""
@@ -53,7 +64,8 @@ class _Target:
 class RollingReboot:
     """A single run of `node reboot`. Call `plan` before `run`."""
 
-    def __init__(self, client: Client, hosts: ClusterHosts, timeout_s: float) -> None:
+    def __init__(self, client: Client, hosts: ClusterHosts, timeout_s: float, step: BootStep | None = None) -> None:
+        self._step = step
         self._client = client
         self._hosts = hosts
         self._timeout_s = timeout_s
@@ -188,6 +200,9 @@ class RollingReboot:
         try:
             self._evacuate_and_reboot(target)
         except CloudlessError:
+            with suppress(CloudlessError):
+                if self._step:
+                    self._step.cancel(machine)
             with suppress(CloudlessError):  # The original error is more useful.
                 if host.node:
                     reboot.restore_cordon(self._client, host.name)
@@ -205,12 +220,16 @@ class RollingReboot:
         if keeps_quorum and host.member and get_status(self._client).header.leader_id == host.member.name:
             transfer_leadership(self._client)
         target.machine.ssh.open()
+        if self._step:
+            self._step.request(target.machine)
         report(f"rebooting host {host.name}")
         host_boot.request_reboot(target.machine)
 
     def _finish_reboot(self, target: _Target, record: RebootRecord) -> None:
         host = target.host
         host_boot.wait_for_boot(target.machine, record.boot, self._timeout_s)
+        if self._step:
+            self._step.wait(target.machine, self._build_silence(host).renew)
         if host.node:
             reboot.wait_for_agent(self._client, host.name, record.incarnation, self._timeout_s)
             reboot.restore_cordon(self._client, host.name)

@@ -223,7 +223,7 @@ _STATE = (
         "tasks cannot be scheduled because none of the {total} registered nodes is READY",
         "run `cloudless node list` to see the reason; then start the agents or run `cloudless node uncordon NODE`"),
     FindingTemplate("nodes-offline", _W, "node {subject} is offline",
-        "start the host and its agent. " + _REPLACE_HOST),
+        "start the host and its agent, and check that its data disk is mounted. " + _REPLACE_HOST),
     FindingTemplate("node-failing", _T, "node {subject} reports a fault: {reason}", "{hint}",
         "The node has a condition such as a stopped Docker engine or a full disk, and cannot run some or all tasks."),
     FindingTemplate("node-warning", _W, "node {subject} reports a warning: {reason}", "{hint}",

@@ -86,7 +86,9 @@ def _report_offline(info: NodeInfo, since_ms: int, contents: NodeContents) -> Cl
         "node-offline",
         info.id,
         message,
-        f"Start the host and its agent, and check its network. {ADDRESS_HINT}. {contents.describe_recovery(info.id)}",
+        "Start the host and its agent, and check its network. If the agent does not start, for example because its "
+        "data disk is not mounted, `journalctl -u cloudless-agent` shows why. "
+        f"{ADDRESS_HINT}. {contents.describe_recovery(info.id)}",
         severity=ERROR,
         since_ms=since_ms,
         actions=contents.list_recovery_actions(),
