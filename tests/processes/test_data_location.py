@@ -96,9 +96,10 @@ def test_an_interrupted_move_starts_on_the_old_disk_and_a_repetition_copies_newe
         raise PowerCut
 
     disk = host.add_disk("disk")
-    with monkeypatch.context() as patch, pytest.raises(PowerCut):
+    with monkeypatch.context() as patch:
         patch.setattr(move, step, cut_power)
-        host.move_to(disk)
+        with pytest.raises(PowerCut):
+            host.move_to(disk)
 
     location = host.boot()
     assert (location.disk, location.phase) == ("", "")

@@ -12,12 +12,11 @@ from pathlib import PurePosixPath
 
 from cloudless.adapters.data_location.record import RECORD_FILE, REQUESTED, STORE, DataLocation, parse_record
 from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, list_hosts
-from cloudless.cli.machines.host_maintenance.host_boot import RECONNECT_INTERVAL_S
+from cloudless.cli.machines.host_maintenance.host_boot import RECONNECT_INTERVAL_S, find_record, read_boot
 from cloudless.cli.machines.host_maintenance.plan import HostPlan
 from cloudless.cli.machines.host_maintenance.rolling_reboot import RollingReboot
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.client.operations.cluster.status import get_status
-from cloudless.client.operations.host_maintenance import reboot
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.sync_client import Client
@@ -50,7 +49,7 @@ class DataMove:
         self._target = _last_line(self._machine.run_script(resolve, f"resolve {self._target}"))
         location = read_location(self._machine)
         is_moved = location.disk == self._target
-        if is_moved and not reboot.is_marked(self._host.node):
+        if is_moved and not self._is_reboot_unfinished():
             return HostPlan(self._host.name, [f"Change nothing, because the data is already in {self._target}"])
         is_copying = location.phase not in ("", REQUESTED)
         steps = [] if is_moved or is_copying else self._plan_copy()
@@ -102,6 +101,10 @@ class DataMove:
 
         wait_for(lambda: poll(lambda phase: phase != REQUESTED), self._timeout_s, f"started: agent {machine.id}")
         wait_for(lambda: poll(lambda phase: not phase), COPY_TIMEOUT_S, f"copied: the data of host {machine.id}")
+
+    def _is_reboot_unfinished(self) -> bool:
+        record = find_record(self._machine)
+        return record is not None and record.selection == [self._host.name] and record.boot != read_boot(self._machine)
 
     def _plan_copy(self) -> list[str]:
         result = json.loads(_run_step(self._machine, "--check", self._target))
