@@ -169,6 +169,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
     The agent's settings, identity, volumes and backups are kept. The private keys of routes and the containers of
     exited tasks are deleted. Secrets are also deleted unless tasks are still running.
     """
+    from cloudless.adapters.data_location.record import load_record
     from cloudless.cli.commands.node import drain, remove
     from cloudless.cli.install.service_paths import AGENT, Layout
     from cloudless.cli.install.uninstall import InstalledService
@@ -184,7 +185,8 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
             ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout)
         service.uninstall()
         _clean_up_host(settings)
-        click.echo(f"agent/{settings.node_id} is uninstalled; its data remains in {settings.data_dir}")
+        content_dir = load_record(settings.data_dir).content_dir
+        click.echo(f"agent/{settings.node_id} is uninstalled; its data remains in {content_dir}")
         if any((backups := settings.data_dir / DIRECTORY_NAME).glob("volumes/*/*/config")):
             click.echo(f"warning: {backups} contains volume backups; keep it until you have other backups", err=True)
         if not force:

@@ -21,7 +21,7 @@ NOT_RUN = {
     "cluster debug", "cluster doctor", "cluster recover", "cluster snapshot restore", "console", "dev down",
     "doctor",
     "dev drill", "dev kill", "dev start", "dev status", "dev up", "etcd fetch", "etcd import", "etcd show", "node add",
-    "upgrade", "node reboot", "node retire", "protect", "cluster create",
+    "upgrade", "node reboot", "node retire", "protect", "cluster create", "node move-data", "agent move-data",
     # They need Docker, keys, a backup, a bidirectional stream or a cluster whose state changes.
     "certificate set", "cluster snapshot fetch", "cluster snapshot inspect", "cluster snapshot verify", "compose build",
     "compose down", "compose exec", "compose pull", "compose restart", "compose run", "compose start", "compose stop",

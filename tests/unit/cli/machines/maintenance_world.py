@@ -1,5 +1,6 @@
 """A model of a cluster and its hosts, for tests of `node reboot` and `node retire`. No command is ever executed."""
 
+import json
 import re
 import shlex
 import time
@@ -41,6 +42,7 @@ class Host:
     is_up: bool = True
     has_data: bool = True
     on_reboot: str = "return"
+    data_location: dict = field(default_factory=dict)
 
 
 class World:
@@ -189,6 +191,7 @@ class World:
             "du -sk|df -Pk": "1 0 0 9999999",
             "sha256sum": "same" if self.copies_correctly else name,
             "^true$|sed -En|is-system-running": "",
+            "cat /etc/cloudless/agent-data.json": json.dumps(host.data_location),
             "contexts.json": self.scripted_output.get("contexts", ""),
             "has_files": self.scripted_output.get("data owners", ""),
             "ls -A": self.scripted_output.get(f"state backups on {name}", ""),
