@@ -271,5 +271,6 @@ def _build_backup_reconciler(components: Components) -> Controller:
         check_presets=partial(check_presets, components.replica.machine, components.credentials.dialler),
         fetch_profiles=partial(fetch_profiles, components.replica.machine, components.credentials.dialler),
         save_state=components.state_backups.save,
+        is_saving_state=components.state_backups.is_busy,
     )
     return VolumeBackupReconciler(dependencies)

@@ -54,6 +54,10 @@ class Checker:
         except CorruptBackup as error:
             raise build_inconclusive_error(self.location, error.message) from error
 
+    async def is_complete(self) -> bool:
+        """Return whether all files that the snapshots need exist with the right size. This reads no file contents."""
+        return await self._collect() == Evidence()
+
     async def _run_rounds(self, read_option: str, *, repair: bool) -> CheckResult:
         for _ in range(ROUNDS_MAX):
             evidence = await self._collect_confirmed(read_option)

@@ -241,6 +241,10 @@ class Repository:
             raise build_inconclusive_error(self._access.location, "two listings of the snapshots differ")
         return replace(result, damaged_ids=frozenset(snapshot.id for snapshot in damaged))
 
+    async def check_structure(self) -> bool:
+        """Lock the repository, and return whether its metadata and the sizes of its data files are intact."""
+        return await Checker(self._access.location, self._work_dir, self._attempt, self._remove).is_complete()
+
     def _reopen(self, password: str) -> Repository:
         return Repository(replace(self._access, password=password), work_dir=self._work_dir, timeouts=self._timeouts)
 

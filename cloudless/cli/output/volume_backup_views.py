@@ -285,6 +285,9 @@ TARGETS: Listing[pb.BackupTargetInfo] = Listing(
         Column("PRUNED", lambda target: "yes" if target.prunes else "no"),
         Column("REPOSITORIES", lambda target: str(target.repository_count)),
         Column("AGE", lambda target: format_age(target.created_at_ms, now_ms())),
+        Column(
+            "PAUSED-UNTIL", lambda target: format_backup_time(target.paused_until_ms) if target.paused_until_ms else "-"
+        ),
         Column("ENDPOINT", lambda target: target.s3_endpoint or "-", wide=True),
     ],
 )

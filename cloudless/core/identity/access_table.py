@@ -224,6 +224,8 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.VolumeService/CancelVolumeMove": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeService/ImportVolume": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeBackupService/SetBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.VolumeBackupService/PauseBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
+    "cloudless.rpc.v1.VolumeBackupService/MoveBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/ListBackupTargets": Rule(people=Role.VIEWER, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/DeleteBackupTarget": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/DeleteDamagedStates": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),

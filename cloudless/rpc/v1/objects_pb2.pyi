@@ -2620,6 +2620,8 @@ class BackupTargetRecord(_message.Message):
     CHECK_PARTS_FIELD_NUMBER: _builtins.int
     VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
     VERSION_ACCESS_FIELD_NUMBER: _builtins.int
+    PAUSED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    IDLE_SINCE_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     s3_endpoint: _builtins.str
@@ -2634,6 +2636,10 @@ class BackupTargetRecord(_message.Message):
     verify_interval_s: _builtins.float
     version_access: _builtins.str
     """S3 only: what the credentials could do to earlier versions of a file when the target was last set. Since 0.13."""
+    paused_until_ms: _builtins.int
+    """No job starts on the target while this is set. The leader clears it at that time. Since 0.14."""
+    idle_since_ms: _builtins.int
+    """When the leader found that the paused target has no running job. Since 0.14."""
     @_builtins.property
     def secret(self) -> Global___SecretVersion: ...
     def __init__(
@@ -2653,10 +2659,12 @@ class BackupTargetRecord(_message.Message):
         check_parts: _builtins.int = ...,
         verify_interval_s: _builtins.float = ...,
         version_access: _builtins.str = ...,
+        paused_until_ms: _builtins.int = ...,
+        idle_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "name", b"name", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url", "verify_interval_s", b"verify_interval_s", "version_access", b"version_access"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "ca_pem", b"ca_pem", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "has_pruning_credentials", b"has_pruning_credentials", "idle_since_ms", b"idle_since_ms", "name", b"name", "paused_until_ms", b"paused_until_ms", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "secret", b"secret", "ssh_known_hosts", b"ssh_known_hosts", "updated_at_ms", b"updated_at_ms", "url", b"url", "verify_interval_s", b"verify_interval_s", "version_access", b"version_access"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -142,6 +142,111 @@ class SetBackupTargetResponse(_message.Message):
 Global___SetBackupTargetResponse: _TypeAlias = SetBackupTargetResponse  # noqa: Y015
 
 @_typing.final
+class PauseBackupTargetRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    DURATION_S_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    duration_s: _builtins.float
+    """The pause ends after this time, which is at most six hours. 0 ends it now."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        name: _builtins.str = ...,
+        duration_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_s", b"duration_s", "name", b"name", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseBackupTargetRequest: _TypeAlias = PauseBackupTargetRequest  # noqa: Y015
+
+@_typing.final
+class PauseBackupTargetResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseBackupTargetResponse: _TypeAlias = PauseBackupTargetResponse  # noqa: Y015
+
+@_typing.final
+class MoveBackupTargetRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """Accept an incomplete copy. The missing backups are lost, and an incomplete log starts over."""
+    @_builtins.property
+    def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def target(self) -> Global___SetBackupTargetRequest:
+        """The name of the target, and its new address, settings and credentials. Its own `options` are ignored."""
+
+    def __init__(
+        self,
+        *,
+        options: _common_pb2.WriteOptions | None = ...,
+        target: Global___SetBackupTargetRequest | None = ...,
+        force: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "target", b"target"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "options", b"options", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MoveBackupTargetRequest: _TypeAlias = MoveBackupTargetRequest  # noqa: Y015
+
+@_typing.final
+class MoveBackupTargetResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    REPOSITORY_COUNT_FIELD_NUMBER: _builtins.int
+    repository_count: _builtins.int
+    """The number of restic repositories that were verified. 0 if the target already had this address."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        repository_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "repository_count", b"repository_count", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MoveBackupTargetResponse: _TypeAlias = MoveBackupTargetResponse  # noqa: Y015
+
+@_typing.final
 class BackupTargetInfo(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -156,6 +261,10 @@ class BackupTargetInfo(_message.Message):
     CHECK_PARTS_FIELD_NUMBER: _builtins.int
     VERIFY_INTERVAL_S_FIELD_NUMBER: _builtins.int
     DELETING_COUNT_FIELD_NUMBER: _builtins.int
+    PAUSED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    IS_IDLE_FIELD_NUMBER: _builtins.int
+    S3_REGION_FIELD_NUMBER: _builtins.int
+    HAS_CA_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     url: _builtins.str
     s3_endpoint: _builtins.str
@@ -172,6 +281,14 @@ class BackupTargetInfo(_message.Message):
     """The default time between verifications. 0 verifies every backup."""
     deleting_count: _builtins.int
     """The number of damaged cluster states and images whose deletion is pending."""
+    paused_until_ms: _builtins.int
+    """When the pause of the target ends, or 0. Since 0.14."""
+    is_idle: _builtins.bool
+    """Whether the target is paused and its last job has ended. Since 0.14."""
+    s3_region: _builtins.str
+    """Since 0.14."""
+    has_ca: _builtins.bool
+    """Whether the target has its own certificates to trust. Since 0.14."""
     def __init__(
         self,
         *,
@@ -186,10 +303,14 @@ class BackupTargetInfo(_message.Message):
         check_parts: _builtins.int = ...,
         verify_interval_s: _builtins.float = ...,
         deleting_count: _builtins.int = ...,
+        paused_until_ms: _builtins.int = ...,
+        is_idle: _builtins.bool = ...,
+        s3_region: _builtins.str = ...,
+        has_ca: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "deleting_count", b"deleting_count", "is_default", b"is_default", "name", b"name", "prunes", b"prunes", "repository_count", b"repository_count", "s3_endpoint", b"s3_endpoint", "url", b"url", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only", b"append_only", "check_parts", b"check_parts", "created_at_ms", b"created_at_ms", "deleting_count", b"deleting_count", "has_ca", b"has_ca", "is_default", b"is_default", "is_idle", b"is_idle", "name", b"name", "paused_until_ms", b"paused_until_ms", "prunes", b"prunes", "repository_count", b"repository_count", "s3_endpoint", b"s3_endpoint", "s3_region", b"s3_region", "url", b"url", "verify_interval_s", b"verify_interval_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,6 +39,16 @@ class VolumeBackupServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetResponse.FromString,
                 _registered_method=True)
+        self.PauseBackupTarget = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/PauseBackupTarget',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetResponse.FromString,
+                _registered_method=True)
+        self.MoveBackupTarget = channel.unary_unary(
+                '/cloudless.rpc.v1.VolumeBackupService/MoveBackupTarget',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetResponse.FromString,
+                _registered_method=True)
         self.ListBackupTargets = channel.unary_unary(
                 '/cloudless.rpc.v1.VolumeBackupService/ListBackupTargets',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ListBackupTargetsRequest.SerializeToString,
@@ -111,7 +121,21 @@ class VolumeBackupServiceServicer:
 
     def SetBackupTarget(self, request, context):
         """Test a target and add it, or replace the settings and credentials of an existing target. Rejected if the location
-        contains the backups of another cluster.
+        contains the backups of another cluster. A new address of a target with backups is verified as in MoveBackupTarget.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PauseBackupTarget(self, request, context):
+        """Pause the writes to a target, change the end of its pause, or end the pause. Running jobs finish. Since 0.14.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MoveBackupTarget(self, request, context):
+        """Verify the copy of a target at a new address, switch to it, and store a cluster state there. Since 0.14.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -214,6 +238,16 @@ def add_VolumeBackupServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetResponse.SerializeToString,
             ),
+            'PauseBackupTarget': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseBackupTarget,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetResponse.SerializeToString,
+            ),
+            'MoveBackupTarget': grpc.unary_unary_rpc_method_handler(
+                    servicer.MoveBackupTarget,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetResponse.SerializeToString,
+            ),
             'ListBackupTargets': grpc.unary_unary_rpc_method_handler(
                     servicer.ListBackupTargets,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.ListBackupTargetsRequest.FromString,
@@ -307,6 +341,60 @@ class VolumeBackupService:
             '/cloudless.rpc.v1.VolumeBackupService/SetBackupTarget',
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.SetBackupTargetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseBackupTarget(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/PauseBackupTarget',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.PauseBackupTargetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MoveBackupTarget(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.VolumeBackupService/MoveBackupTarget',
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_volume__backup__pb2.MoveBackupTargetResponse.FromString,
             options,
             channel_credentials,
             insecure,

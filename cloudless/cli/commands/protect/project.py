@@ -72,24 +72,44 @@ def protect(project: str | None, check: bool, **flags: Any) -> None:
 
     For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, pass --ssh-key-file.
     """
-    from cloudless.cli.commands.protect.result_view import show_summary
-    from cloudless.client.operations.protection.planning import check_protection
-
     if not check:
         return _set_up(select_namespace(project), flags)
     for name in filter(is_given, _SETUP_OPTIONS):
         flag = "no-" * (flags[name] is False) + name.replace("_", "-")
         raise click.UsageError(f"--check changes nothing, so it cannot be combined with --{flag}")
-    namespace = select_namespace(project, is_change=False)
+    _check(select_namespace(project, is_change=False), flags)
+
+
+def _check(namespace: str, flags: dict[str, Any]) -> None:
+    from cloudless.cli.commands.protect.result_view import show_summary
+    from cloudless.cli.output.recovery_command import describe_recovery
+    from cloudless.client.operations.backups.volumes.targets import find_project_target
+    from cloudless.client.operations.protection.planning import check_protection
+    from cloudless.client.progress import warn
+    from cloudless.core.text.backup_labels import format_backup_time
+    from cloudless.errors import PermissionDenied
+
     options = current()
     with options.client() as client:
         show_summary(options, namespace, check_protection(client, namespace, read=options.read()), is_brief=False)
+        try:
+            target = find_project_target(client, namespace, read=options.read())
+        except PermissionDenied:  # A user who is limited to namespaces cannot list the targets.
+            return
+    if target is None:
+        return
+    for line in ("", *describe_recovery(target, None, flags)):
+        click.echo(line, err=True)
+    if target.paused_until_ms:
+        until = format_backup_time(target.paused_until_ms)
+        warn(f"target {target.name} is paused until {until}, so a recovery would lose the changes during the pause")
 
 
 def _set_up(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.cli.commands.protect.plan_view import show_plan
-    from cloudless.cli.commands.protect.result_view import describe_next_step, describe_recovery, show_summary
+    from cloudless.cli.commands.protect.result_view import describe_next_step, show_summary
     from cloudless.cli.interaction.recovery_key import deliver_key, require_key_destination
+    from cloudless.cli.output.recovery_command import describe_recovery
     from cloudless.client.operations.backups.volumes.targets import list_targets
     from cloudless.client.operations.protection import steps
     from cloudless.client.operations.protection.destination import set_up_destination

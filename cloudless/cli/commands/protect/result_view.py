@@ -5,11 +5,9 @@ The brief summary omits only the details that are no reason for a "no", "partly"
 
 from __future__ import annotations
 
-import shlex
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from cloudless.cli.interaction.recovery_key import warn_about_key_location
 from cloudless.cli.options.client_options import Options
@@ -19,7 +17,6 @@ from cloudless.cli.output.wrapping import wrap_line
 from cloudless.client.operations.protection.planning import ProjectPlan
 from cloudless.core.protection.outcomes import YES
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionResponse, FailureOutcome
-from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
 
 _DETAIL_INDENT = " " * 13
 
@@ -66,25 +63,6 @@ def _join_titles(failures: list[FailureOutcome]) -> str:
         return failures[0].title
     hosts = sorted(host for failure in failures for host in failure.hosts)
     return f"Loss of {' or '.join(hosts)}"
-
-
-def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Mapping[str, Any]) -> list[str]:
-    arguments = shlex.join(["--restore", target.url, "--key-file", str(key_file or "KEY_FILE")])
-    variables, credentials = {}, ""
-    if target.url.startswith("s3://"):
-        variables = {
-            "AWS_ENDPOINT_URL": target.s3_endpoint,
-            "AWS_REGION": flags["region"],
-            "AWS_CA_BUNDLE": flags["ca_file"],
-        }
-        credentials = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and "
-    elif target.url.startswith("sftp://"):
-        variables = {"SFTP_KEY_FILE": flags["ssh_key_file"] or "SSH_KEY_FILE"}
-        credentials = "" if flags["ssh_key_file"] else "replace SSH_KEY_FILE with the target's SSH key, and "
-    prefix = "".join(f"{name}={shlex.quote(value)} " for name, value in variables.items() if value)
-    note = "" if key_file else " (KEY_FILE contains the recovery key)"
-    command = f"{prefix}cloudless cluster create {arguments} USER@HOST..."
-    return [f"To recover on new hosts, {credentials}run this command{note}:", f"  {command}"]
 
 
 def describe_next_step(plan: ProjectPlan, key: str, key_file: Path | None, *, is_brief: bool) -> list[str]:

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
-from cloudless.client.operations.backups.volumes.targets import list_targets
+from cloudless.client.operations.backups.volumes.targets import find_project_target, list_targets
 from cloudless.client.operations.protection.destination import DestinationPlan, plan_destination
 from cloudless.client.operations.volumes.volume_paths import resolve_project_volume
+from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
@@ -70,6 +71,8 @@ def plan_project(
             f"cannot protect project {namespace}, because the cluster has no backup target",
             hint="add `--backup-to s3://BUCKET/PREFIX`, or `--backup-to sftp://USER@HOST/PATH --ssh-key-file FILE`",
         )
+    if url:
+        _warn_about_empty_history(client, namespace, url)
     return ProjectPlan(
         namespace=namespace,
         exclude=names,
@@ -116,6 +119,14 @@ def _select_target(client: Client, name: str, url: str, s3_endpoint: str) -> tup
             return target.name, ""
     candidates = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
     return next(other for other in candidates if all(target.name != other for target in targets)), url
+
+
+def _warn_about_empty_history(client: Client, namespace: str, url: str) -> None:
+    if (existing := find_project_target(client, namespace)) is not None:
+        warn(
+            f"{url} starts an empty history, and the existing backups stay in {existing.url}; to move them instead, "
+            "see `cloudless backup target move --help`"
+        )
 
 
 def _explain_old_coordinator() -> AbstractContextManager[None]:

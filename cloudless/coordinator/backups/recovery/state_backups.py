@@ -30,6 +30,7 @@ from cloudless.core.backups.recovery import state_backups as schedule
 from cloudless.core.backups.recovery.state_checks import record_check, record_failed_check
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.checks import ALL_DATA, select_subset
+from cloudless.core.backups.volumes.targets import has_same_address
 from cloudless.core.keys import Kind
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
@@ -90,7 +91,7 @@ class StateBackups:
             for name in [name for name, task in running.items() if task.done()]:
                 del running[name]
             for target in () if catalog.is_paused(view) else catalog.list_targets(view):
-                if target.name not in running:
+                if target.name not in running and not target.paused_until_ms:
                     work = self._run_due(target, self._clock.monotonic_s() >= maintain_from_s)
                     running[target.name] = group.create_task(work, name="state-backup")
             await self._delete_unused_statuses(committer)
@@ -111,6 +112,10 @@ class StateBackups:
                 f"the cluster state could not be stored in target {target_name}",
                 hint="an admin can see the reason with `cloudless status`",
             ) from uploads.error
+
+    def is_busy(self, target_name: str) -> bool:
+        uploads = self._uploads[target_name]
+        return uploads.lock.locked() or uploads.is_uploading_artifacts
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -139,11 +144,13 @@ class StateBackups:
                 await self._maintain(target)
         else:
             return
-        if schedule.get_status(view, target) == status:
+        if schedule.get_status(view, target) == status and self._is_current(target):
             await self._clock.sleep(UNRECORDED_DELAY_S)
 
     def _start_artifacts(self, target: BackupTargetRecord) -> None:
         status, uploads = schedule.get_status(self._replica.machine, target), self._uploads[target.name]
+        if catalog.is_target_paused(self._replica.machine, target.name):
+            return
         if not uploads.is_uploading_artifacts and schedule.are_artifacts_due(status, self._clock.wall_ms()):
             uploads.artifacts = self._start(self._complete_state(target, status.missing_artifacts))
 
@@ -179,11 +186,11 @@ class StateBackups:
         return None
 
     async def _complete_state(self, target: BackupTargetRecord, missing: Collection[str]) -> None:
-        """Upload the missing artifacts under a lease. The upload stops if the target is deleted or relocated."""
+        """Upload the missing artifacts under a lease. The upload stops if the target is deleted, paused or moved."""
         async with asyncio.TaskGroup() as group:
             upload = group.create_task(self._upload_artifacts(target, missing), name="artifact-upload")
             while not upload.done():
-                if not self._is_current(target):
+                if not self._is_current(target) or catalog.is_target_paused(self._replica.machine, target.name):
                     upload.cancel()
                     return
                 await self._update(target, schedule.renew_upload_lease)
@@ -260,7 +267,7 @@ class StateBackups:
 
     def _is_current(self, target: BackupTargetRecord) -> bool:
         current = catalog.find_target(self._replica.machine, target.name)
-        return current is not None and current.url == target.url
+        return current is not None and has_same_address(current, target)
 
     async def _delete_unused_statuses(self, committer: Committer) -> None:
         view = self._replica.machine

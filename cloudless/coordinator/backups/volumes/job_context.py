@@ -50,6 +50,7 @@ class BackupDependencies:
     fetch_profiles: Callable[[Sequence[VolumeRecord], float], Awaitable[Mapping[str, VolumeProfile]]] | None = None
     check_presets: Callable[[Sequence[PresetCheck], float], Awaitable[Sequence[PresetResult]]] | None = None
     save_state: Callable[[str], Awaitable[None]] | None = None
+    is_saving_state: Callable[[str], bool] = lambda target_name: False
     upload_locks: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 

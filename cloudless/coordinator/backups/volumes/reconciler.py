@@ -26,6 +26,7 @@ from cloudless.core.backups.volumes.attempts import drop_attempt, record_interru
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
 from cloudless.core.backups.volumes.stale_locks import describe_lock, mark_locked
+from cloudless.core.backups.volumes.target_pauses import plan_pause_updates
 from cloudless.core.backups.volumes.transitions import Operation, get_status, request_check
 from cloudless.core.backups.wal.streams import complete_base_request
 from cloudless.core.keys import Kind
@@ -34,6 +35,8 @@ from cloudless.core.reason_codes import Reason
 from cloudless.errors import CloudlessError, CorruptBackup, Fenced, LeaseLost, NotFound, OperationLost, RepositoryLocked
 
 POLL_PERIOD_S = 5.0
+FORMER_LEADER_GRACE_S = 30.0
+"""How long a term must last before a paused target counts as idle. A former leader's uploads may still be ending."""
 PROGRESS_PERIOD_MIN_S = 1.0
 PROGRESS_PERIOD_MAX_S = 15.0
 PROGRESS_PERIOD_GROWTH = 1.05
@@ -52,9 +55,11 @@ class VolumeBackupReconciler:
     def __init__(self, dependencies: BackupDependencies) -> None:
         self._dependencies = dependencies
         self._running: dict[asyncio.Task[None], JobContext] = {}
+        self._term_started_s = 0.0
 
     async def run(self, term: int, committer: Committer) -> None:
         self._running.clear()
+        self._term_started_s = self._dependencies.clock.monotonic_s()
         runner = JobRunner(self._dependencies.replica, committer, self._dependencies.clock)
         await runner.run(partial(self._reconcile, runner, term), lambda applied: applied.kinds & _RELEVANT_KINDS)
 
@@ -66,9 +71,18 @@ class VolumeBackupReconciler:
         await runner.commit(*plan_method_switches(view, clock.wall_ms()))
         await runner.commit(*plan_conversions(view, clock.wall_ms()))
         self._adopt_jobs(runner, term)  # the commit can reveal the last writes of the previous term
+        await runner.commit(*plan_pause_updates(view, self._is_idle, clock.wall_ms()))
         for job in plan_jobs(view, self._list_jobs(), clock.wall_ms()):
             self._start(runner, self._build_context(runner, term, job))
         return POLL_PERIOD_S
+
+    def _is_idle(self, target_name: str) -> bool:
+        dependencies = self._dependencies
+        if dependencies.clock.monotonic_s() < self._term_started_s + FORMER_LEADER_GRACE_S:
+            return False
+        if any(record.target == target_name for job in self._list_jobs() for record in job.repositories):
+            return False
+        return not dependencies.repositories.is_in_use(target_name) and not dependencies.is_saving_state(target_name)
 
     def _list_jobs(self) -> list[Job]:
         return [context.job for context in self._running.values()]

@@ -76,6 +76,9 @@ class Repositories:
     def lock_path(self, target_name: str, path: str) -> asyncio.Lock:
         return self._locks.setdefault((target_name, path), asyncio.Lock())
 
+    def is_in_use(self, target_name: str) -> bool:
+        return any(lock.locked() for (name, _), lock in self._locks.items() if name == target_name)
+
     def decrypt_keys(self) -> KeyRing:
         return decrypt_key_ring(self._view, self._issuer)
 

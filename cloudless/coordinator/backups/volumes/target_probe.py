@@ -58,8 +58,8 @@ class TargetProbe:
         return Repository(access, fallback_passwords=self.ring.list_earlier(0))
 
     async def _claim(self, must_exist: bool) -> None:
-        if is_directory(self.target.url) and not must_exist:
-            await asyncio.to_thread(_create_marker, Path(self.target.url))
+        if is_directory(self.target.url):
+            await asyncio.to_thread(_create_marker, Path(self.target.url), must_exist)
         try:
             exists = await self._open("cluster").exists() or (must_exist and await self._open().exists())
             if must_exist and not exists:
@@ -111,8 +111,11 @@ class TargetProbe:
             ) from error
 
 
-def _create_marker(directory: Path) -> None:
+def _create_marker(directory: Path, must_exist: bool) -> None:
+    """The copy of a bucket has no marker yet. An empty mount point must not get one in place of existing backups."""
     try:
+        if must_exist and not (directory / PROBE_PATH / "config").exists():
+            return
         if not (directory / MARKER_FILE).exists():
             (directory / MARKER_FILE).touch()
     except OSError as error:

@@ -62,10 +62,13 @@ class Archiver:
             was_in_use = is_in_use
             if clock.monotonic_s() < due_at_s and not (has_succeeded and (has_stopped or self._is_urgent())):
                 continue
-            due_at_s = clock.monotonic_s() + UPLOAD_PERIOD_S
             async with self._repositories.lock(streams.to_wal_repository(context.record)):
+                if self._is_paused():  # The node keeps receiving the log, and the upload stays due.
+                    due_at_s = 0.0
+                    continue
+                due_at_s = clock.monotonic_s() + UPLOAD_PERIOD_S
                 has_succeeded = await context.attempt("upload_error", self.upload(), code_field="upload_reason_code")
-                if retention.is_pruning_due(context.view, context.record, context.now_ms()):
+                if retention.is_pruning_due(context.view, context.record, context.now_ms()) and not self._is_paused():
                     await context.attempt("pruning_error", self.prune())
 
     async def _prepare_first_upload(self) -> None:
@@ -75,7 +78,8 @@ class Archiver:
             with suppress(CloudlessError):
                 await context.update(streams.update_archive)  # The record must name every repository that exists.
                 async with self._repositories.lock(archive):
-                    await self._initialize(archive)
+                    if not self._is_paused():
+                        await self._initialize(archive)
 
     async def upload(self) -> None:
         """A failure of one stream does not delay the others."""
@@ -109,6 +113,10 @@ class Archiver:
     def _list_received(self) -> list[WalStream]:
         online = {node.id for node in self._context.view.nodes.values() if node.reachable}
         return [stream for stream in list_streams(self._context.record) if stream.node_id in online]
+
+    def _is_paused(self) -> bool:
+        """Call this with the repository's lock, from which the leader infers that a paused target is idle."""
+        return catalog.is_target_paused(self._context.view, self._context.record.target)
 
     def _is_in_use(self) -> bool:
         volume = catalog.find_source_volume(self._context.view, self._context.record)

@@ -10,11 +10,13 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
 from cloudless.core.backups.recovery.state_backups import list_skipped_periods
+from cloudless.core.backups.volumes.target_pauses import clear_pause
 from cloudless.core.backups.wal.streams import detach_streams
 from cloudless.core.keys import Key
 from cloudless.core.model import (
     ArtifactRecord,
     BackupRepository,
+    BackupTargetRecord,
     ClusterRecord,
     EventRecord,
     IdentityRecord,
@@ -85,6 +87,8 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
             return None  # The original cluster may have delivered the event after it saved this state.
         case NotificationStatus():
             return replace(record, pending_events=(), event_ids=())
+        case BackupTargetRecord():
+            return clear_pause(record)
         case BackupRepository():
             operations = (record.backup, record.verification, record.pruning)
             backup, verification, pruning = (

@@ -60,6 +60,11 @@ def list_targets(view: View) -> list[BackupTargetRecord]:
     return sorted(list_records(view, BackupTargetRecord), key=lambda target: target.created_at_ms)
 
 
+def is_target_paused(view: View, name: str) -> bool:
+    target = find_target(view, name)
+    return target is not None and bool(target.paused_until_ms)
+
+
 def list_policies(view: View) -> list[BackupPolicy]:
     return [_inherit_settings(view, policy) for policy in list_records(view, BackupPolicy)]
 
@@ -96,6 +101,10 @@ def list_repositories(view: View, namespace: str = "", volume: str = "") -> list
         for repository in list_records(view, BackupRepository)
         if namespace in ("", repository.namespace) and volume in ("", repository.volume)
     ]
+
+
+def list_target_repositories(view: View, target_name: str) -> list[BackupRepository]:
+    return [repository for repository in list_repositories(view) if repository.target == target_name]
 
 
 def index_repositories(view: View) -> dict[tuple[str, str], list[BackupRepository]]:

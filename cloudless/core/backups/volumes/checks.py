@@ -11,6 +11,7 @@ from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.schedule import FULL_CHECK_INTERVAL_MS
 from cloudless.core.backups.volumes.snapshot_list import MISSING, SUSPECTED
+from cloudless.core.backups.volumes.targets import is_s3
 from cloudless.core.model import BackupRepository, BackupTargetRecord
 from cloudless.core.state.cluster_view import View, feature_level_of, require_level
 from cloudless.core.versions import has_reached
@@ -34,7 +35,8 @@ def configure_checks(view: View, target: BackupTargetRecord, parts: int) -> Back
         raise InvalidSpec([FieldViolation("check_parts", f"must be between 1 and {PARTS_MAX}")])
     if parts:
         require_level(view, "partial checks", feature_gates.PARTIAL_CHECKS)
-    if can_record_checks(view) and target.url.startswith("s3://") and catalog.find_target(view, target.name) is None:
+    existing = catalog.find_target(view, target.name)
+    if can_record_checks(view) and is_s3(target.url) and not (existing is not None and is_s3(existing.url)):
         target = replace(target, check_parts=S3_PARTS, verify_interval_s=S3_VERIFY_INTERVAL_S)
     return replace(target, check_parts=parts or target.check_parts)
 

@@ -163,7 +163,8 @@ def plan_jobs(view: View, running: Sequence[Job], now_ms: int) -> list[Job]:
         job = Job(operation, (repository,), volume.node_id if volume is not None else "")
         if _has_capacity(view, job, jobs):
             job = _add_companions(view, job, active) if volume is not None else job
-            if _has_capacity(view, job, jobs) and not is_obsolete(view, job):
+            is_paused = any(catalog.is_target_paused(view, member.target) for member in job.repositories)
+            if _has_capacity(view, job, jobs) and not is_obsolete(view, job) and not is_paused:
                 jobs.append(job)
     return jobs[len(running) :]
 

@@ -80,6 +80,15 @@ def is_directory(url: str) -> bool:
     return url.startswith("/")
 
 
+def has_same_address(first: BackupTargetRecord, second: BackupTargetRecord) -> bool:
+    return (first.url, first.s3_endpoint.rstrip("/")) == (second.url, second.s3_endpoint.rstrip("/"))
+
+
+def overlaps(first: BackupTargetRecord, second: BackupTargetRecord) -> bool:
+    shorter, longer = sorted((f"{first.url}/", f"{second.url}/"), key=len)
+    return first.s3_endpoint == second.s3_endpoint and longer.startswith(shorter)
+
+
 def find_ssh_server(url: str) -> tuple[str, int] | None:
     """Return the host and port of an SFTP target, or None for another kind of target."""
     sftp = _SFTP.fullmatch(url)

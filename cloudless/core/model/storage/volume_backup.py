@@ -36,6 +36,7 @@ class BackupTargetRecord(Record):
     target `has_pruning_credentials`.
 
     Each periodic check reads one of `check_parts` parts of a repository. `verify_interval_s` is a default for policies.
+    `core.backups.volumes.target_pauses` explains `paused_until_ms` and `idle_since_ms`.
     """
 
     name: str
@@ -52,6 +53,8 @@ class BackupTargetRecord(Record):
     created_at_ms: int = 0
     updated_at_ms: int = 0
     version_access: str = ""
+    paused_until_ms: int = 0
+    idle_since_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

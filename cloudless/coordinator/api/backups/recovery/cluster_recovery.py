@@ -22,10 +22,11 @@ from cloudless.core.backups.recovery.key_replacement import plan_replacement
 from cloudless.core.backups.recovery.state_selection import REVOKED_CREDENTIALS_WARNING
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import list_streams
+from cloudless.core.backups.volumes.checks import configure_checks
 from cloudless.core.backups.volumes.snapshot_list import MISSING, merge_listing
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
-from cloudless.core.backups.volumes.targets import TargetCredentials
+from cloudless.core.backups.volumes.targets import TargetCredentials, has_same_address
 from cloudless.core.backups.volumes.transitions import drop_snapshots
 from cloudless.core.backups.wal.batches import adopt_batches
 from cloudless.core.backups.wal.streams import to_wal_repository
@@ -125,18 +126,25 @@ class ClusterRecovery:
         Working credentials are kept, because the caller's credentials may be temporary or have more permissions.
         """
         stored, issuer = catalog.get_target(self._access.view, self._cluster.restored_from), self._context.issuer
-        is_same_location = (stored.url, stored.s3_endpoint.rstrip("/")) == (source.url, source.s3_endpoint.rstrip("/"))
+        is_same_location = has_same_address(stored, source)
         if not self._cluster.automation_paused or (is_same_location and await self._is_readable(stored)):
             return stored
         keeps_pruning = is_same_location and stored.has_pruning_credentials
         pruning = decrypt_credentials(issuer, stored, pruning=True) if keeps_pruning else None
         append_only = is_same_location and stored.append_only
         named = replace(source, name=stored.name, created_at_ms=stored.created_at_ms, append_only=append_only)
+        named = replace(named, check_parts=stored.check_parts, verify_interval_s=stored.verify_interval_s)
+        named = configure_checks(self._access.view, named, 0)
         target, key = with_credentials(issuer, named, credentials, pruning), keys.backup_target(stored.name)
         await self._require_states(target)
         change = Change(puts=(PutRecord(key, target),), reason=f"update backup target {target.name} for the recovery")
         await self._write(lambda view: replace(change, preconditions=(record_unchanged(view, key),)))
         self._warnings.append(f"backup target {target.name} now uses {target.url} with the credentials of this command")
+        if stored.append_only and not append_only:
+            self._warnings.append(
+                f"backup target {target.name} is no longer declared as append-only; after `cloudless cluster resume`, "
+                "set its permanent credentials and options with `cloudless backup target add`"
+            )
         return target
 
     async def _is_readable(self, target: BackupTargetRecord) -> bool:

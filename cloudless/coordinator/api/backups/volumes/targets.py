@@ -1,4 +1,4 @@
-"""Add, list and delete backup targets. Credentials never appear in a response or in a stored request."""
+"""Add, pause, move, list and delete backup targets. Credentials never appear in a response or in a stored request."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cloudless.coordinator.api.backups.volumes.recovery_key import (
     require_backup_support,
     with_recovery_key,
 )
+from cloudless.coordinator.api.backups.volumes.target_move import TargetMove, wait_for_state
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
@@ -26,9 +27,19 @@ from cloudless.core.backups.recovery.state_checks import request_deletion
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.checks import configure_checks
 from cloudless.core.backups.volumes.requests import require_not_paused, require_not_restoring
-from cloudless.core.backups.volumes.targets import TargetCredentials, find_ssh_server, is_s3, parse_url, validate_target
+from cloudless.core.backups.volumes.target_moves import is_move
+from cloudless.core.backups.volumes.target_pauses import clear_pause, plan_pause, require_movable
+from cloudless.core.backups.volumes.targets import (
+    TargetCredentials,
+    find_ssh_server,
+    has_same_address,
+    is_s3,
+    overlaps,
+    parse_url,
+    validate_target,
+)
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
-from cloudless.core.model import BackupRepository, BackupTargetRecord
+from cloudless.core.model import BackupTargetRecord
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
@@ -44,12 +55,50 @@ PROBED_NODES_MAX = 10
 
 class TargetHandlers:
     def __init__(self, context: HandlerContext) -> None:
+        self._context = context
         self._access = context.access
         self._issuer = context.issuer
         self._agents = BackupAgents(partial(connect_to_node_agent, context.access.view, dialler=context.dialer))
 
     async def SetBackupTarget(self, request: pb.SetBackupTargetRequest, context: Any) -> pb.SetBackupTargetResponse:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
+        target, warnings = await self._prepare(view, request, context)
+        if is_move(view, target):
+            moved = await self._move(target, request, context, force=False)
+            header, warnings = moved.header, [*warnings, *moved.warnings]
+        else:
+            header = await self._store(target, request, context)
+        return pb.SetBackupTargetResponse(header=header, recovery_key_pending=is_key_pending(view), warnings=warnings)
+
+    async def MoveBackupTarget(self, request: pb.MoveBackupTargetRequest, context: Any) -> pb.MoveBackupTargetResponse:
+        view = await self._access.read_view(common_pb2.ReadOptions(), context)
+        settings = request.target
+        settings.options.CopyFrom(request.options)
+        catalog.get_target(view, settings.name)
+        require_movable(view, settings.name)
+        target, warnings = await self._prepare(view, settings, context)
+        if has_same_address(catalog.get_target(view, target.name), target):
+            response = pb.MoveBackupTargetResponse(header=await self._store(target, settings, context))
+        else:
+            response = await self._move(target, settings, context, force=request.force)
+        response.warnings.extend([*warnings, *await wait_for_state(self._access, target.name)])
+        return response
+
+    async def PauseBackupTarget(
+        self, request: pb.PauseBackupTargetRequest, context: Any
+    ) -> pb.PauseBackupTargetResponse:
+        def decide(view: View) -> WriteDecision:
+            return WriteDecision(plan_pause(view, request.name, request.duration_s, self._access.clock.wall_ms()), {})
+
+        written = await self._access.write(
+            request.options, serialize_request(request), decide, context, allow_low_space=not request.duration_s
+        )
+        return pb.PauseBackupTargetResponse(header=self._access.header(written.revision))
+
+    async def _prepare(
+        self, view: View, request: pb.SetBackupTargetRequest, context: Any
+    ) -> tuple[BackupTargetRecord, list[str]]:
+        """Test the settings of a request, and return their record and the warnings."""
         target, credentials, pruning = _parse_request(view, request)
         # The key must be durable before a repository is encrypted with it.
         await self._access.write(common_pb2.WriteOptions(), b"", partial(self._decide_key, target), context)
@@ -59,24 +108,53 @@ class TargetHandlers:
         if is_s3(target.url) and has_reached(feature_level_of(view), feature_gates.VERSION_ACCESS):
             tested = [credentials, pruning] if pruning else [credentials]
             target = replace(target, version_access=await probe_version_access(target, tested))
+        return target, warnings
 
+    async def _move(
+        self, target: BackupTargetRecord, request: pb.SetBackupTargetRequest, context: Any, *, force: bool
+    ) -> pb.MoveBackupTargetResponse:
+        original = catalog.get_target(self._access.view, target.name)
+        if overlaps(original, target):
+            raise Conflict(
+                f"{target.url} overlaps with the current address {original.url}, whose deletion would destroy backups",
+                hint="use another prefix or directory",
+            )
+        copy = with_credentials(self._issuer, target, *_parse_all_credentials(request))
+        move = TargetMove(self._access, self._context.backup_repositories, copy)
+        async with move.pause():
+            await move.verify(force=force)
+            header = await self._store(target, request, context, move)
+        if original.append_only and not target.append_only:
+            move.warnings.append("the old address was append-only, but the new address is not declared as append-only")
+        return pb.MoveBackupTargetResponse(
+            header=header, warnings=move.warnings, repository_count=move.repository_count
+        )
+
+    async def _store(
+        self,
+        target: BackupTargetRecord,
+        request: pb.SetBackupTargetRequest,
+        context: Any,
+        move: TargetMove | None = None,
+    ) -> common_pb2.ResponseHeader:
         def decide(view: View) -> WriteDecision:
             _require_acceptable(view, target)
+            related = move.plan_switch(view) if move else Change()
             key, now_ms = keys.backup_target(target.name), self._access.clock.wall_ms()
-            record = replace(target, created_at_ms=target.created_at_ms or now_ms, updated_at_ms=now_ms)
-            reason = f"backup target {target.name} is {target.url}"
+            record = clear_pause(target) if move else _merge_with_stored(view, target)
+            record = replace(record, created_at_ms=target.created_at_ms or now_ms, updated_at_ms=now_ms)
+            record = with_credentials(self._issuer, record, *_parse_all_credentials(request))
+            reason = f"backup target {target.name} {'has moved to' if move else 'is'} {target.url}"
             event = self._access.event("BackupTargetSet", "cluster", reason)
             change = Change(
-                puts=(PutRecord(key, with_credentials(self._issuer, record, credentials, pruning)), event),
-                preconditions=(record_unchanged(view, key), key_rotation_unchanged(view)),
+                puts=(PutRecord(key, record), event, *related.puts),
+                preconditions=(record_unchanged(view, key), key_rotation_unchanged(view), *related.preconditions),
                 reason=reason,
             )
             return WriteDecision(change, {})
 
         written = await self._access.write(request.options, _serialize_without_credentials(request), decide, context)
-        return pb.SetBackupTargetResponse(
-            header=self._access.header(written.revision), recovery_key_pending=is_key_pending(view), warnings=warnings
-        )
+        return self._access.header(written.revision)
 
     def _decide_key(self, target: BackupTargetRecord, view: View) -> WriteDecision:
         _require_acceptable(view, target)
@@ -97,7 +175,7 @@ class TargetHandlers:
         with_volumes = {volume.node_id for volume in catalog.list_volumes_with_data(view)}
         online = [node.id for node in view.nodes.values() if node.reachable and not node.spec.taints]
         node_ids = list(dict.fromkeys((*sorted(with_volumes), *sorted(online))))[:PROBED_NODES_MAX]
-        must_exist = any(repository.snapshots for repository in _list_repositories(view, target.name))
+        must_exist = any(repository.snapshots for repository in catalog.list_target_repositories(view, target.name))
         warnings = await probe.run(node_ids, self._access.clock.wall_ms(), must_exist=must_exist)
         if target.append_only and pruning is None:
             warnings.append("the target has no pruning credentials, so old backups are never removed from it")
@@ -120,11 +198,15 @@ class TargetHandlers:
                 append_only=target.append_only,
                 prunes=catalog.can_prune(view, target.name),
                 is_default=position == 0,
-                repository_count=len(_list_repositories(view, target.name)),
+                repository_count=len(catalog.list_target_repositories(view, target.name)),
                 created_at_ms=target.created_at_ms,
                 check_parts=target.check_parts,
                 verify_interval_s=target.verify_interval_s,
                 deleting_count=len(get_status(view, target).deleting_ids),
+                paused_until_ms=target.paused_until_ms,
+                is_idle=bool(target.idle_since_ms),
+                s3_region=target.s3_region,
+                has_ca=bool(target.ca_pem),
             )
             for position, target in enumerate(catalog.list_targets(view))
         ]
@@ -138,7 +220,7 @@ class TargetHandlers:
         def decide(view: View) -> WriteDecision:
             target = catalog.get_target(view, request.name)
             _require_unused(view, target.name)
-            count = sum(len(repository.snapshots) for repository in _list_repositories(view, target.name))
+            count = sum(len(repository.snapshots) for repository in catalog.list_target_repositories(view, target.name))
             if count and not request.force:
                 raise Conflict(
                     f"backup target {target.name} contains backups, which the cluster could no longer restore",
@@ -173,8 +255,8 @@ class TargetHandlers:
 def _parse_request(
     view: View, request: pb.SetBackupTargetRequest
 ) -> tuple[BackupTargetRecord, TargetCredentials, TargetCredentials | None]:
-    url, credentials = parse_url(request.url), _parse_credentials(request.credentials)
-    pruning = _parse_credentials(request.pruning_credentials) if request.pruning_credentials.ByteSize() else None
+    url = parse_url(request.url)
+    credentials, pruning = _parse_all_credentials(request)
     existing = catalog.find_target(view, request.name) or BackupTargetRecord(name=request.name, url=url)
     pinned_host_keys = existing.ssh_known_hosts if find_ssh_server(existing.url) == find_ssh_server(url) else ""
     target = replace(
@@ -203,6 +285,19 @@ def _list_side_effects(view: View, target: BackupTargetRecord) -> Iterator[str]:
         )
 
 
+def _merge_with_stored(view: View, target: BackupTargetRecord) -> BackupTargetRecord:
+    """The target may have been paused, resumed or moved while these settings were tested."""
+    if is_move(view, target):
+        raise Conflict(f"backup target {target.name} has changed during its test", hint="run the command again")
+    stored = catalog.find_target(view, target.name) or clear_pause(target)
+    return replace(target, paused_until_ms=stored.paused_until_ms, idle_since_ms=stored.idle_since_ms)
+
+
+def _parse_all_credentials(request: pb.SetBackupTargetRequest) -> tuple[TargetCredentials, TargetCredentials | None]:
+    pruning = _parse_credentials(request.pruning_credentials) if request.pruning_credentials.ByteSize() else None
+    return _parse_credentials(request.credentials), pruning
+
+
 def _parse_credentials(message: pb.BackupTargetCredentials) -> TargetCredentials:
     return TargetCredentials(**{field.name: getattr(message, field.name) for field in fields(TargetCredentials)})
 
@@ -222,15 +317,14 @@ def _require_acceptable(view: View, target: BackupTargetRecord) -> None:
     if len(others) >= TARGETS_MAX:
         raise Conflict(f"the cluster has reached its limit of {TARGETS_MAX} backup targets", hint="delete a target")
     for other in others:
-        shorter, longer = sorted((f"{other.url}/", f"{target.url}/"), key=len)
-        if other.s3_endpoint == target.s3_endpoint and longer.startswith(shorter):
+        if overlaps(other, target):
             raise Conflict(
                 f"{target.url} overlaps with backup target {other.name}", hint="use another prefix or directory"
             )
 
 
 def _require_unused(view: View, name: str) -> None:
-    for repository in _list_repositories(view, name):
+    for repository in catalog.list_target_repositories(view, name):
         require_not_restoring(view, repository)
     for policy in catalog.list_policies(view):
         if policy.enabled and policy.target == name:
@@ -239,7 +333,3 @@ def _require_unused(view: View, name: str) -> None:
                 f"backup target {name} is selected for the backups of {scope}",
                 hint="select another target with `cloudless backup enable`, or run `cloudless backup disable`",
             )
-
-
-def _list_repositories(view: View, target_name: str) -> list[BackupRepository]:
-    return [repository for repository in catalog.list_repositories(view) if repository.target == target_name]
