@@ -87,14 +87,14 @@ def _check(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.client.operations.protection.planning import check_protection
     from cloudless.client.progress import warn
     from cloudless.core.text.backup_labels import format_backup_time
-    from cloudless.errors import PermissionDenied
+    from cloudless.errors import Denied
 
     options = current()
     with options.client() as client:
         show_summary(options, namespace, check_protection(client, namespace, read=options.read()), is_brief=False)
         try:
             target = find_project_target(client, namespace, read=options.read())
-        except PermissionDenied:  # A user who is limited to namespaces cannot list the targets.
+        except Denied:  # A user who is limited to namespaces cannot list the targets.
             return
     if target is None:
         return

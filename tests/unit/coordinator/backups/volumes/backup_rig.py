@@ -104,6 +104,11 @@ class FakeRepository:
         if self.access.s3_access_key_id == "appender":
             raise TargetFailed("access denied")
 
+    async def check_structure(self):
+        await self.rig.work("structure")
+        self.rig.inject("structure")
+        return self.rig.corrupted.isdisjoint(self.open().snapshots)
+
     async def check(self, subset, *, repair):
         self.rig.checks.append(subset)
         await self.rig.work("check")
@@ -264,7 +269,9 @@ class Rig:
             VolumeBackupHandlers,
         )
         (handler_class,) = (candidate for candidate in classes if hasattr(candidate, method))
-        handler = handler_class(SimpleNamespace(access=self.service.access, issuer=self.service.issuer, dialer=None))
+        access, issuer = self.service.access, self.service.issuer
+        opened = repositories.Repositories(self.view, issuer, None)
+        handler = handler_class(SimpleNamespace(access=access, issuer=issuer, dialer=None, backup_repositories=opened))
         return await getattr(handler, method)(getattr(pb, f"{method}Request")(**fields), context())
 
     async def add_target(self, **fields):

@@ -9,8 +9,10 @@ import pytest
 
 from cloudless.coordinator.backups.wal.archiver import Archiver
 from cloudless.coordinator.backups.wal.context import WalContext
+from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.wal.periods import list_periods
+from cloudless.core.model import BackupTargetRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import CloudlessError
 from tests.harness.virtual_time import VirtualClock, running, virtually
@@ -66,3 +68,22 @@ async def test_the_log_is_uploaded_once_a_minute_and_as_soon_as_the_database_sto
         assert upload.await_count == 3
         await asyncio.sleep(50)
         assert upload.await_count == 3
+
+
+@virtually
+async def test_a_paused_target_gets_no_upload_until_the_pause_ends(monkeypatch):
+    stage = RestoreStage.backed_up()
+    context = build_context(stage, is_mounted=True, archived_until_ms=5_000)
+    context.dependencies.clock = VirtualClock()
+    context.dependencies.repositories.lock.return_value = asyncio.Lock()
+    upload, prune = AsyncMock(), AsyncMock()
+    monkeypatch.setattr(Archiver, "upload", upload)
+    monkeypatch.setattr(Archiver, "prune", prune)
+    target = BackupTargetRecord(name=context.record.target, url="s3://bucket/prefix")
+    stage.cluster.put(keys.backup_target(target.name), replace(target, paused_until_ms=1))
+    async with running(Archiver(context, Mock()).run()):
+        await asyncio.sleep(201)
+        assert upload.await_count == prune.await_count == 0
+        stage.cluster.put(keys.backup_target(target.name), target)
+        await asyncio.sleep(2)
+        assert upload.await_count == 1

@@ -1,0 +1,169 @@
+"""The pause of a backup target, and its move to a verified copy."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from copy import deepcopy
+
+import pytest
+
+from cloudless.core.backups.recovery.state_backups import get_status, is_backup_due
+from cloudless.core.backups.volumes.catalog import get_target
+from cloudless.errors import Conflict, InvalidSpec, RepositoryLocked
+from tests.harness.virtual_time import virtually
+from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, WRITER, backup_rig
+from tests.unit.coordinator.leading import CLOCK
+
+pytestmark = pytest.mark.extended
+OLD, NEW = "s3://bucket/prefix", "s3://other/prefix"
+
+
+@asynccontextmanager
+async def protected_rig(directory):
+    async with backup_rig(directory) as rig:
+        await rig.upgrade("0.14")
+        await rig.protect()
+        yield rig
+
+
+def copy_files(rig):
+    for location, stored in list(rig.storage.items()):
+        if "/bucket/" in location:
+            rig.storage[location.replace("/bucket/", "/other/")] = deepcopy(stored)
+
+
+def delete_old_files(rig):
+    rig.storage = {location: stored for location, stored in rig.storage.items() if "/bucket/" not in location}
+
+
+def read_target(rig):
+    return get_target(rig.view, "offsite")
+
+
+async def pause(rig, duration_s=900):
+    await rig.call("PauseBackupTarget", name="offsite", duration_s=duration_s)
+
+
+async def move(rig, url=NEW, **fields):
+    return await rig.call("MoveBackupTarget", target={"name": "offsite", "url": url, "credentials": WRITER}, **fields)
+
+
+async def request_backup(rig):
+    await rig.call("RunVolumeBackup", namespace="default", volume="data")
+
+
+@virtually
+async def test_a_complete_copy_keeps_the_history_and_receives_the_next_backup(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        (first,) = rig.repository.snapshots
+        async with rig.lead():
+            await pause(rig)
+            copy_files(rig)
+            response = await move(rig)
+            assert response.repository_count == 1
+            assert "no new cluster state" in response.warnings[-1]  # The rig stores no states.
+            assert (await move(rig)).repository_count == 0
+        target = read_target(rig)
+        assert (target.url, target.paused_until_ms) == (NEW, 0)
+        assert is_backup_due(rig.view, get_status(rig.view, target), rig.now_ms())
+        delete_old_files(rig)
+        await rig.settle(DAY_S)
+        assert rig.repository.snapshots[0] == first
+        assert set(rig.stored_snapshots) == {snapshot.id for snapshot in rig.repository.snapshots} != {first.id}
+        assert not rig.problems
+
+
+@pytest.mark.parametrize("command", ["move", "add"])
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [("stale", "lacks 1 of 2 snapshots"), ("data", "incomplete data files"), ("lock", "has a copied lock")],
+)
+@virtually
+async def test_an_incomplete_copy_changes_nothing(tmp_path, command, fault, message):
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        if fault == "stale":
+            await rig.settle(DAY_S)
+        elif fault == "data":
+            rig.corrupted.update(rig.stored_snapshots)
+        else:
+            rig.faults["structure"] = RepositoryLocked("locked")
+        before = read_target(rig)
+        async with rig.lead():
+            with pytest.raises(Conflict, match=f"volume data.*{message}"):
+                await (move(rig) if command == "move" else rig.add_target(url=NEW))
+        assert read_target(rig) == before
+
+
+@virtually
+async def test_a_stale_copy_of_a_lost_target_needs_force(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        await rig.settle(DAY_S)
+        delete_old_files(rig)
+        async with rig.lead():
+            with pytest.raises(Conflict, match="lacks 1 of 2"):
+                await move(rig)
+            warnings = " ".join((await move(rig, force=True)).warnings)
+        assert "lacks 1 of 2" in warnings
+        assert "only with the cluster's records" in warnings
+        assert [bool(snapshot.damage) for snapshot in rig.repository.snapshots][:2] == [False, True]
+
+
+@virtually
+async def test_a_pause_waits_for_the_running_backup_and_ends_by_itself(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        rig.durations_s["backup"] = 100
+        async with rig.lead():
+            await request_backup(rig)
+            await CLOCK.sleep(10)
+            await pause(rig, 300)
+            await CLOCK.sleep(60)
+        async with rig.lead():  # The next leader adopts the backup.
+            await CLOCK.sleep(20)
+            assert not read_target(rig).idle_since_ms
+            await CLOCK.sleep(40)
+            assert read_target(rig).idle_since_ms
+            await request_backup(rig)
+            await rig.add_target()  # New credentials do not end the pause.
+            await CLOCK.sleep(150)
+            assert rig.starts["backup"] == 2
+            await CLOCK.sleep(60)
+            assert not read_target(rig).paused_until_ms
+            assert rig.starts["backup"] == 3
+
+
+@virtually
+async def test_a_move_fails_if_the_pause_was_interrupted(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        rig.durations_s["structure"] = 100
+        async with rig.lead():
+            moving = asyncio.create_task(move(rig))
+            await CLOCK.sleep(60)
+            await pause(rig, 0)
+            await pause(rig)
+            with pytest.raises(Conflict, match="its pause has ended"):
+                await moving
+        assert read_target(rig).url == OLD
+
+
+@virtually
+async def test_a_long_verification_extends_the_pause(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        rig.durations_s["structure"] = 400
+        async with rig.lead():
+            await move(rig)
+        assert read_target(rig).url == NEW
+
+
+@virtually
+async def test_invalid_requests_are_refused(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        with pytest.raises(Conflict, match="does not contain the existing backups"):
+            await move(rig)
+        with pytest.raises(InvalidSpec, match="at most 6 hours"):
+            await pause(rig, DAY_S)
+        await rig.upgrade("0.13")
+        with pytest.raises(Conflict, match=r"feature level 0\.14"):
+            await pause(rig)
