@@ -118,3 +118,31 @@ def test_partial_takeover_keeps_the_host_name_for_a_later_deployment(shell):
     shell.compose("up", "-d", "--take-over", "db")
     shell.compose("up", "-d")
     assert shell.compose("exec", "web", "hostname").stdout.strip() == hostname
+
+
+def test_wiki_is_handed_back_and_taken_over_again(shell):
+    shell.write(
+        "compose.yaml",
+        f"""
+        services:
+          db: {{image: "{IMAGE}", command: sleep 999, volumes: ["data:/data", "./files:/files", "/cache"], {QUICK}}}
+        volumes: {{data: }}
+        """,
+    )
+    shell.write("files/deleted", "")
+    append = "for path in /data /files /cache; do echo $0 >> $path/rows; done; cat /data/rows /files/rows /cache/rows"
+    shell.compose("up", "-d")
+    shell.compose("exec", "db", "sh", "-c", f"rm /files/deleted; chown 70:71 /data; {append}", "first")
+    shell.write("files/draft", "")
+
+    shell.compose("down", "--hand-back")
+    assert sorted(path.name for path in (shell.folder / "files").iterdir()) == ["draft", "rows"]
+    docker_compose = ("compose", f"--project-directory={shell.folder}")
+    shell.docker(*docker_compose, "up", "-d")
+    read = shell.docker(*docker_compose, "exec", "-T", "db", "sh", "-c", f"stat -c %u:%g /data; {append}", "second")
+    assert read.split() == ["70:71", *["first", "second"] * 3]
+
+    assert "was handed back" in shell.compose("up", "-d", "--yes", code=5).stderr
+    assert "is kept as a copy" in shell.compose("up", "-d", "--take-over").stderr
+    read = shell.compose("exec", "db", "sh", "-c", append, "third").stdout
+    assert read.split() == ["first", "second", "third"] * 3

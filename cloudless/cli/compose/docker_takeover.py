@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import click
 
@@ -21,6 +21,7 @@ from cloudless.cli.compose.volume_placement import plan_volume_placement
 from cloudless.cli.output.progress import Progress
 from cloudless.client.compose.deployed_project import list_volumes, read_deployed_project
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.volume_replacement import VolumeReplacement
 from cloudless.client.compose.local_docker import docker_project
 from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.compose.safeguards.docker_writers import list_shared_mounts
@@ -46,6 +47,8 @@ class Takeover:
     `existing_volumes`: maps each volume that the cluster already had to its node.
     `decided_claims`: the claims that the user has already made a decision about.
     `anonymous`: the anonymous volumes that the new services need, and their destinations.
+    `replacement`: set if the project was handed back to Docker Compose.
+    `replaced_volumes`: maps each volume whose data the local data replaces after a hand-back to its node.
     """
 
     deployment: Deployment
@@ -54,6 +57,8 @@ class Takeover:
     existing_volumes: Mapping[str, str]
     decided_claims: frozenset[str] = frozenset()
     anonymous: Sequence[AnonymousData] = ()
+    replacement: VolumeReplacement | None = None
+    replaced_volumes: Mapping[str, str] = field(default_factory=dict)
     is_accepted: bool = False
 
     def map_sources(self) -> dict[str, dict[str, str]]:
@@ -61,7 +66,7 @@ class Takeover:
 
         The result maps each directory of a new volume to the Docker volume or path that it is copied from.
         """
-        sources = {claim: {".": source} for claim, source in self.volumes.items()}
+        sources = {claim: docker_project.map_source(source) for claim, source in self.volumes.items()}
         for data in self.anonymous:
             if data.volume and data.volume not in self.existing_volumes:
                 sources.setdefault(data.volume, {})[data.directory] = data.docker_volume
@@ -81,12 +86,16 @@ class Takeover:
                 yield
         else:
             self._save_decision()
+            if self.replacement is not None:
+                self.replacement.reactivate_volumes()
+                self.replacement.end_hand_back()
             yield
 
     @contextmanager
     def _migrate(self, timeout_s: float) -> Iterator[None]:
         self._require_unchanged()
-        placements = plan_volume_placement(self.deployment, self.existing_volumes, self.anonymous)
+        nodes = {**self.existing_volumes, **self.replaced_volumes}
+        placements = plan_volume_placement(self.deployment, nodes, self.anonymous)
         running = [container for container in self.containers if container.is_running]
         if running:
             preload_images(self.deployment, self._map_volume_nodes(placements), timeout_s)
@@ -98,6 +107,8 @@ class Takeover:
                     stopped.insert(0, container)
                     with Progress().step(f"stop Docker container {container.name}"):
                         docker_project.stop([container])
+                if self.replacement is not None:
+                    self.replacement.release(self.replaced_volumes)
                 for volumes, node_id in placements:
                     self._copy(volumes, node_id)
                 # If this process is killed, a reboot must not start the old containers on files that a new service
@@ -105,6 +116,8 @@ class Takeover:
                 docker_project.keep_stopped(
                     [container for container in self.containers if list_shared_mounts(self.deployment, container)]
                 )
+                if self.replacement is not None:
+                    self.replacement.end_hand_back()
                 yield
             except BaseException:
                 with ignore_signals():
@@ -128,9 +141,8 @@ class Takeover:
 
         A rollback deletes everything that is new, so it would delete those objects too.
         """
-        if self._list_created_workloads() or set(list_volumes(self.deployment.client, self.deployment.namespace)) - set(
-            self.existing_volumes
-        ):
+        volumes = list_volumes(self.deployment.client, self.deployment.namespace)
+        if self._list_created_workloads() or volumes.keys() - {*self.existing_volumes, *self.replaced_volumes}:
             raise Conflict("another command deployed the project concurrently", hint="run `cloudless compose up` again")
 
     def _copy(self, volumes: set[str], node_id: str) -> None:
@@ -171,6 +183,8 @@ class Takeover:
             docker_project.stop(stopped[:1])
         problems += docker_project.start(stopped)
         try:
+            if self.replacement is not None:
+                self.replacement.roll_back()
             self._delete_copies(created)
         except CloudlessError as error:
             problems.append(
@@ -205,7 +219,7 @@ class Takeover:
             *self.map_sources(),
         }
         for name, volume in list_volumes(client, namespace).items():
-            if name not in self.existing_volumes and (
+            if name not in {*self.existing_volumes, *self.replaced_volumes} and (
                 name in copies or any(mounts_volume(workload, name) for workload in created)
             ):
                 delete_volume(client, volume, purge=True)
@@ -225,6 +239,8 @@ class Takeover:
         save_decision(self.deployment, TakeoverDecision(self.is_accepted, claims, self.deployment.initial_hostnames))
 
     def _finalize(self) -> None:
+        if self.replacement is not None:
+            self.replacement.report_copies()
         try:
             docker_project.keep_stopped(self.containers)
         except Unavailable as error:

@@ -1,4 +1,4 @@
-"""Prevent concurrent takeovers of the same Docker Compose project, because one could roll back the other.
+"""Prevent concurrent takeovers and hand-backs of the same project, because one could roll back the other.
 
 The lock is released no matter how the process exits. On Linux it is an abstract socket, which all users share. On
 macOS, where each user has a separate Docker engine, it is a file lock.
@@ -34,6 +34,6 @@ def lock_project(project: str) -> Iterator[None]:
         except OSError as error:
             if error.errno in (errno.EADDRINUSE, errno.EWOULDBLOCK):
                 raise Conflict(
-                    f"another `cloudless compose up` on this machine is already taking over project {project}"
+                    f"another command on this machine is already taking over project {project} or handing it back"
                 ) from error
         yield

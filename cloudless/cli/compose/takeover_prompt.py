@@ -13,10 +13,14 @@ import click
 from cloudless.cli.compose.anonymous_volume_takeover import list_uncopyable_volumes, plan_anonymous_data
 from cloudless.cli.compose.docker_takeover import Takeover
 from cloudless.cli.compose.prompts import ask_in_namespace
+from cloudless.cli.compose.takeover_after_hand_back import add_replacement, choose_local_data, find_handed_back_project
 from cloudless.cli.options import confirmation
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.stored_record import find_hand_back
+from cloudless.client.compose.hand_back.volume_replacement import VolumeReplacement
 from cloudless.client.compose.local_docker import docker_project
-from cloudless.client.compose.safeguards.local_docker_data import find_local_project
+from cloudless.client.compose.safeguards.local_docker_data import LocalProject, find_local_project
+from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.conversion import select_services
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.errors import Conflict, UserError
@@ -29,8 +33,10 @@ def find_takeover(deployment: Deployment, *, again: bool = False) -> Takeover | 
     If `again` is true, earlier decisions are ignored.
     """
     local = find_local_project(deployment, again=again)
-    if local is None:
-        return None
+    return None if local is None else _build_takeover(deployment, local)
+
+
+def _build_takeover(deployment: Deployment, local: LocalProject) -> Takeover:
     order = {
         service: position for position, service in enumerate(select_services(deployment.full_conversion, ()).manifests)
     }
@@ -52,6 +58,8 @@ def decide_takeover(deployment: Deployment, take_over: bool | None, *, assume_ye
 
     Raises UserError if a decision is needed and there is no terminal for a prompt.
     """
+    if (record := find_hand_back(deployment)) is not None:
+        return _decide_after_hand_back(deployment, record, take_over, assume_yes=assume_yes)
     takeover = find_takeover(deployment, again=bool(take_over))
     if takeover is None or take_over is False:
         return takeover
@@ -67,6 +75,24 @@ def decide_takeover(deployment: Deployment, take_over: bool | None, *, assume_ye
         _require_no_earlier_copy(takeover)
         if not assume_yes:
             _confirm_uncopyable_volumes(takeover)
+    return takeover
+
+
+def _decide_after_hand_back(
+    deployment: Deployment, record: HandBackRecord, take_over: bool | None, *, assume_yes: bool
+) -> Takeover:
+    if not choose_local_data(deployment, record, take_over):
+        click.echo(f"warning: the project continues without the changes that were made in {record.location}", err=True)
+        replacement = VolumeReplacement(deployment, record)
+        return Takeover(deployment=deployment, containers=[], volumes={}, existing_volumes={}, replacement=replacement)
+    takeover = add_replacement(_build_takeover(deployment, find_handed_back_project(deployment, record)), record)
+    takeover.is_accepted = True
+    for line in describe_takeover(takeover):
+        click.echo(line, err=True)
+    if unchanged := ", ".join(takeover.existing_volumes):
+        click.echo(f"warning: volume {unchanged} keeps the cluster's data, because Docker has no data for it", err=True)
+    if not assume_yes:
+        _confirm_uncopyable_volumes(takeover)
     return takeover
 
 

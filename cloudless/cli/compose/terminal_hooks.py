@@ -13,9 +13,11 @@ from cloudless.cli.compose.signal_handling import clean_up_before_termination, i
 from cloudless.cli.options import confirmation as terminal
 from cloudless.cli.options.global_options import current
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.stored_record import find_hand_back
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.compose.takeover.hook import TakeoverHook
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.hand_back.record import build_handed_back_error
 from cloudless.core.compose.safeguards.risk import RiskKind
 
 
@@ -72,9 +74,12 @@ class DockerTakeoverHook(TakeoverHook):
         return takeover_prompt.decide_takeover(deployment, self._take_over, assume_yes=assume_yes)
 
     def describe(self, deployment: Deployment) -> Iterable[str]:
+        if (record := find_hand_back(deployment)) is not None:
+            return [f"warning: {build_handed_back_error(deployment.namespace, record).message}"]
         takeover = takeover_prompt.find_takeover(deployment)
         return takeover_prompt.describe_takeover(takeover) if takeover else ()
 
     def require_decided(self, deployment: Deployment) -> None:
+        super().require_decided(deployment)
         if (takeover := takeover_prompt.find_takeover(deployment)) is not None:
             raise takeover_prompt.build_undecided_error(takeover)

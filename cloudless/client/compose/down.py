@@ -74,8 +74,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
         return _list_removed(plan)
     if plan.deletions and not options.assume_yes:
         hooks.confirm(client, _build_confirmation(record, [volumes[name] for name in plan.deletions], options))
-    _record_volumes(client, namespace, project.name if project else choice.name, plan.removals)
-    remove_workloads(client, plan.removals, options.timeout_s, stop_timeout=options.stop_timeout)
+    remove_services(client, namespace, project.name if project else choice.name, plan.removals, options)
     for name in plan.deletions:
         report(f"volume {name} {delete_volume(client, volumes[name], purge=options.purge)}")
     remaining = {strip_slot(name) for name in volumes if name not in plan.deletions}
@@ -87,6 +86,13 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
         _report_copies(client, namespace, volumes.keys() - set(plan.deletions), plan.deletions)
     warn_about_maintenance(client, namespace)
     return _list_removed(plan)
+
+
+def remove_services(
+    client: Client, namespace: str, project_name: str, workloads: Sequence[Workload], options: DownOptions
+) -> None:
+    _record_volumes(client, namespace, project_name, workloads)
+    remove_workloads(client, workloads, options.timeout_s, stop_timeout=options.stop_timeout)
 
 
 def _list_removed(plan: DownPlan[Workload]) -> list[tuple[str, str]]:

@@ -47,7 +47,8 @@ from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_li
 from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
-from cloudless.core.compose_labels import PENDING_START_ANNOTATION, PROJECT_LABEL
+from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import (
     WorkloadManifest,
     diff_fields,
@@ -301,6 +302,9 @@ class WorkloadHandlers:
         validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
         for manifest in () if request.dry_run else manifests:
             require_project_pages(view, manifest.namespace, manifest.spec)
+            is_image_pull = ONE_OFF_ANNOTATION in manifest.annotations and not manifest.spec.volumes
+            if PROJECT_LABEL in manifest.labels and not is_image_pull:
+                require_not_handed_back(view, manifest.namespace)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
         if is_up:

@@ -26,6 +26,7 @@ from cloudless.cli.options.volume_backups import parse_at_ms
 
 if TYPE_CHECKING:
     from cloudless.client.compose.deployment import ServiceSelection
+    from cloudless.client.compose.down import DownOptions
     from cloudless.client.transport.sync_client import Client
     from cloudless.core.compose.plan.placement import ServicePlacement
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
@@ -103,7 +104,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
     "--take-over/--no-take-over",
     default=None,
     help="Migrate the project from the local Docker daemon: stop its containers and copy their volumes. "
-    "Default: prompt.",
+    "After `down --hand-back`, this selects the local data or the cluster's data. Default: prompt.",
 )
 @click.option(
     "--with-data", is_flag=True, help="With --preview, start from a copy of the project's volumes and secrets."
@@ -311,6 +312,11 @@ def show_plan(params: Mapping[str, Any]) -> bool:
 @click.option(
     "--remove-orphans", is_flag=True, help="Also remove services that are missing or disabled in the Compose files."
 )
+@click.option(
+    "--hand-back",
+    is_flag=True,
+    help="First copy the volumes and writable folders to this machine, so that Docker Compose can continue with them.",
+)
 @click.option("--dry-run", is_flag=True, help="List what would be removed without removing it.")
 @yes_option
 @accept_option
@@ -331,6 +337,11 @@ def down(services: tuple[str, ...], volumes: bool, purge: bool, **params: Any) -
 
     if purge and not volumes:
         raise click.UsageError("--purge requires --volumes")
+    if params["hand_back"] and (volumes or services or get_project_selection().preview):
+        raise click.UsageError(
+            "--hand-back moves a whole project and keeps its volumes, so it cannot be combined with --volumes, "
+            "--preview or service names"
+        )
     if get_project_selection().preview and not services:
         return _delete_preview(params["wait_timeout"], dry_run=params["dry_run"])
     removal = DownOptions(
@@ -343,9 +354,27 @@ def down(services: tuple[str, ...], volumes: bool, purge: bool, **params: Any) -
         dry_run=params["dry_run"],
         assume_yes=params["yes"],
     )
+    if params["hand_back"]:
+        return _hand_back(removal)
     with current().client() as client:
         for kind, name in remove_project(client, get_project_selection(), removal, TerminalHooks()):
             show_done(current(), kind, name, "would be removed" if removal.dry_run else "removed")
+
+
+def _hand_back(options: DownOptions) -> None:
+    from cloudless.cli.compose.takeover_lock import lock_project
+    from cloudless.cli.compose.terminal_hooks import TerminalHooks
+    from cloudless.cli.output.formats import show_done
+    from cloudless.client.compose.deployment import Deployment, ServiceSelection
+    from cloudless.client.compose.hand_back.operation import hand_back_project
+
+    with current().client() as client:
+        deployment = Deployment(client, get_project_selection(), ServiceSelection(), TerminalHooks())
+        with lock_project(deployment.project.name):
+            results = hand_back_project(deployment, options)
+    for kind, name in results:
+        result = "handed back" if kind == "volume" else "removed"
+        show_done(current(), kind, name, f"would be {result}" if options.dry_run else result)
 
 
 def _delete_preview(timeout_s: float, *, dry_run: bool) -> None:

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from cloudless.client.environment import copy_environment
 from cloudless.client.operations.artifacts.docker_socket import forget_inspections, inspect_through_socket
@@ -89,6 +89,30 @@ def stream(*args: str) -> Iterator[Iterator[bytes]]:
             yield read()
         finally:
             process.kill()
+
+
+@contextmanager
+def feed(*args: str) -> Iterator[IO[bytes]]:
+    """Run `docker` and provide its standard input. Raises Unavailable if the command fails."""
+    with tempfile.TemporaryFile() as errors:
+        process = subprocess.Popen(
+            ["docker", *args],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=errors,
+            start_new_session=True,
+            env=copy_environment(),
+        )
+        assert process.stdin is not None
+        try:
+            with suppress(BrokenPipeError), process.stdin:  # The exit code explains why Docker stopped reading.
+                yield process.stdin
+            if process.wait():
+                errors.seek(0)
+                raise _build_error(args, errors.read())
+        finally:
+            process.kill()
+            process.wait()
 
 
 def find_image(name: str) -> dict[str, Any] | None:

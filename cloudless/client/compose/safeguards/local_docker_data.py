@@ -52,7 +52,7 @@ def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalP
         if volume.docker_name in names
     }
     if containers:
-        sources = _find_anonymous_sources(deployment, containers) | sources | _find_unreadable_folders(deployment)
+        sources = find_anonymous_sources(deployment, containers) | sources | _find_unreadable_folders(deployment)
     if not containers and not sources:
         return None
     existing_volumes = {
@@ -89,7 +89,7 @@ def confirm_without_local_data(deployment: Deployment, local: LocalProject, *, a
     deployment.hooks.confirm(deployment.client, confirmation)
 
 
-def _find_anonymous_sources(deployment: Deployment, containers: list[docker_project.Container]) -> dict[str, str]:
+def find_anonymous_sources(deployment: Deployment, containers: list[docker_project.Container]) -> dict[str, str]:
     """Find the anonymous Docker volume from which to populate each volume claim. This is the volume that an old
     container mounts at the same path.
     """

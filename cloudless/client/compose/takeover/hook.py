@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.stored_record import require_no_hand_back
 from cloudless.client.compose.safeguards.local_docker_data import confirm_without_local_data, find_local_project
 from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
 
@@ -43,6 +44,7 @@ class TakeoverHook:
 
     def decide(self, deployment: Deployment, *, assume_yes: bool) -> PlannedTakeover | None:
         """Decide whether `up` migrates a local Docker Compose project. Return None if there is nothing to decide."""
+        require_no_hand_back(deployment)
         local = find_local_project(deployment)
         if local is None:
             return None
@@ -56,6 +58,7 @@ class TakeoverHook:
 
     def require_decided(self, deployment: Deployment) -> None:
         """Raise UserError if the user has to decide about a takeover before a one-off command may run."""
+        require_no_hand_back(deployment)
 
 
 NO_TAKEOVER = TakeoverHook()

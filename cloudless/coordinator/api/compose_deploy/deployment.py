@@ -23,6 +23,7 @@ from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.artifacts.pinned_versions import list_pins
+from cloudless.core.compose.hand_back.record import require_not_handed_back
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records, record_removal
 from cloudless.core.compose.plan.steps import ApplyMode
@@ -99,6 +100,7 @@ class Deployment:
         if self.problems:
             return
         try:
+            require_not_handed_back(view, namespace)
             self._apply_change, self._applied = self._plan_apply()
         except (InvalidSpec, Conflict, Denied) as error:
             self.problems += locate_problems(desired, error)

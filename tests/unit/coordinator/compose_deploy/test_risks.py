@@ -5,10 +5,13 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
+from cloudless.coordinator.api.secrets.configs import ConfigHandlers
+from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, HandBackRecord, encode_hand_back
 from cloudless.core.model import ArtifactKind, Role
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, RestoreReleaseRequest
+from cloudless.rpc.v1.secret_pb2 import SetConfigRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 
@@ -82,3 +85,16 @@ async def test_the_services_can_be_compared_after_down(shop, releases, role, pas
     shop.sign_in(role)
     response = await releases.ListReleases(ListReleasesRequest(namespace="shop", with_removed_services=True), context())
     assert response.removed_services[0].spec.env["POSTGRES_PASSWORD"] == password
+
+
+async def test_a_handed_back_project_is_not_deployed_or_rolled_back(shop, releases):
+    manifest = (await shop.plan(FILE, "PW=hunter1")).plan.services[0].manifest
+    value = encode_hand_back(HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e"))
+    request = SetConfigRequest(namespace="shop", name=HAND_BACK_CONFIG, value=value)
+    await ConfigHandlers(shop.service.access).SetConfig(request, context())
+    (problem,) = (await shop.plan(FILE, "PW=hunter1")).plan.problems
+    assert "handed back to Docker Compose in laptop:/shop" in problem.message
+    with pytest.raises(Conflict, match="handed back"):
+        await shop.workloads.ApplyWorkload(ApplyWorkloadRequest(manifest=manifest), context())
+    with pytest.raises(Conflict, match="handed back"):
+        await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop"), context())

@@ -1,0 +1,217 @@
+"""Run the steps of `compose down --hand-back`."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.down import DownOptions, remove_services
+from cloudless.client.compose.hand_back import checks
+from cloudless.client.compose.hand_back.archives import Archives
+from cloudless.client.compose.hand_back.differences import list_differences, list_uncopied_data
+from cloudless.client.compose.hand_back.installation import Installation
+from cloudless.client.compose.hand_back.plan import plan_hand_back
+from cloudless.client.compose.hand_back.stored_record import delete_hand_back, find_hand_back, save_hand_back
+from cloudless.client.compose.hooks import Confirmation
+from cloudless.client.compose.local_docker import docker_storage
+from cloudless.client.compose.service_lifecycle import remove_workloads, stop_workloads
+from cloudless.client.compose.service_startup import start_services
+from cloudless.client.progress import report, warn
+from cloudless.core import feature_gates
+from cloudless.core.compose.hand_back.record import HandBackRecord
+from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
+from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
+from cloudless.rpc.v1.workload_pb2 import Workload
+
+_REPEAT = "run `cloudless compose down --hand-back` again"
+
+
+def hand_back_project(deployment: Deployment, options: DownOptions) -> list[tuple[str, str]]:
+    """Return the kind and name of each copied volume and removed service."""
+    if not deployment.supports(feature_gates.HAND_BACK):
+        raise Conflict(
+            f"a hand-back requires feature level {feature_gates.HAND_BACK}",
+            hint="upgrade the cluster, and raise its feature level",
+        )
+    earlier = find_hand_back(deployment)
+    if earlier is not None and earlier.is_complete and not deployment.deployed.services:
+        report(f"project {deployment.project.name} has already been handed back to {earlier.location}")
+        _report_kept_data(earlier)
+        return []
+    # If a service has been scaled up since the interruption, the downloaded data is outdated.
+    is_resumed = earlier is not None and not earlier.is_complete and _is_stopped(deployment.deployed)
+    return _HandBack(deployment, options, earlier if is_resumed else None).run()
+
+
+class _HandBack:
+    def __init__(self, deployment: Deployment, options: DownOptions, unfinished: HandBackRecord | None) -> None:
+        self._deployment = deployment
+        self._options = options
+        self._is_resumed = unfinished is not None
+        self._engine = docker_storage.inspect_engine()
+        self._plan = plan_hand_back(deployment)
+        self._directory = os.path.realpath(deployment.project.directory)
+        self._record = unfinished or HandBackRecord(
+            id=time.strftime("%Y%m%d-%H%M%S", time.gmtime()),
+            host=socket.gethostname(),
+            directory=self._directory,
+            engine_id=self._engine.id,
+        )
+        self._archives = Archives(deployment.namespace, self._record.id)
+
+    def run(self) -> list[tuple[str, str]]:
+        deployment = self._deployment
+        self._check()
+        for volume, destination in self._plan.destinations.items():
+            report(f"volume {volume} {'would be' if self._options.dry_run else 'is'} copied to {destination}")
+        self._confirm_uncopied_data()
+        differences = list(list_differences(deployment, self._plan))
+        if not self._options.dry_run:
+            with deployment.hooks.raise_on_interrupt():
+                if not self._is_resumed:
+                    self._download()
+                self._finish()
+        if differences:
+            report("\n  ".join(("Docker Compose will not:", *differences)))
+        if not self._options.dry_run:
+            report("the hand-back is complete, and the cluster keeps its volumes; run `docker compose up -d` now")
+        services = (*deployment.deployed.services.values(), *deployment.deployed.one_offs)
+        copied = [("volume", name) for name in self._plan.destinations]
+        return [*copied, *(("service", get_service_name(workload)) for workload in services)]
+
+    def _check(self) -> None:
+        deployment, plan = self._deployment, self._plan
+        if not deployment.deployed.services and not plan.destinations and not self._is_resumed:
+            raise NotFound(
+                f"namespace {deployment.namespace} has no services or volumes of project {deployment.project.name}",
+                hint="run `cloudless compose ls` to list the deployed projects",
+            )
+        if (self._record.engine_id, self._record.directory) != (self._engine.id, self._directory):
+            raise Conflict(f"a hand-back to {self._record.location} is unfinished", hint=f"{_REPEAT} there")
+        if (orphans := deployment.deployed.services.keys() - plan.specs.keys()) and not self._options.orphans:
+            raise Conflict(
+                f"service {', '.join(sorted(orphans))} is deployed, but missing or disabled in the Compose files",
+                hint="enable its profile to hand it back too, or add --remove-orphans",
+            )
+        if deployment.origin_warning:
+            warn(deployment.origin_warning)
+        checks.require_reachable_data(deployment, plan, self._engine)
+        checks.require_no_local_user(deployment.project.name, plan)
+        if not self._is_resumed:
+            if not self._options.dry_run:
+                self._archives.delete()
+            checks.require_space(deployment, plan, self._engine, self._archives.directory)
+
+    def _confirm_uncopied_data(self) -> None:
+        deployment = self._deployment
+        if not (uncopied := "; ".join(list_uncopied_data(deployment, self._plan))):
+            return
+        problem = f"this data is not copied, so Docker Compose would start without it: {uncopied}"
+        if self._options.assume_yes or self._options.dry_run or self._is_resumed:
+            warn(problem)
+            return
+        confirmation = Confirmation(
+            namespace=deployment.namespace,
+            problem=problem,
+            remedy="use the deployed Compose files on the node that has the data, or copy the data yourself afterward",
+            question="Continue without this data? The cluster keeps it.",
+            details=[f"warning: {problem}"],
+            abandons_data=True,
+        )
+        deployment.hooks.confirm(deployment.client, confirmation)
+
+    def _download(self) -> None:
+        """Stop the services, download their data and store the record. A failure starts the services again."""
+        deployment, options = self._deployment, self._options
+        client, deployed = deployment.client, self._read_deployed()
+        active = [name for name, workload in deployed.services.items() if _is_active(workload)]
+        may_be_recorded = False
+        try:
+            remove_workloads(client, deployed.one_offs, options.timeout_s, stop_timeout=options.stop_timeout)
+            workloads = list(deployed.services.values())
+            stop_workloads(client, workloads, options.timeout_s, stop_timeout=options.stop_timeout)
+            state = self._read_idle_state()
+            self._archives.download(deployment, self._plan.destinations)
+            checks.require_no_local_user(deployment.project.name, self._plan)
+            may_be_recorded = True
+            save_hand_back(deployment, self._record)
+            if self._read_idle_state() != state:
+                raise Conflict("another command changed the project during the hand-back", hint=_REPEAT)
+        except BaseException as error:
+            with deployment.hooks.ignore_interrupts():
+                self._roll_back(active, may_be_recorded)
+            if isinstance(error, OSError):
+                raise Unavailable(f"cannot store the archives in {self._archives.directory}: {error}") from error
+            raise
+
+    def _read_idle_state(self) -> object:
+        """Return a value that changes if a service starts or a volume is replaced. Raises Conflict if one is in use."""
+        volumes = list_volumes(self._deployment.client, self._deployment.namespace)
+        deployed = self._read_deployed()
+        if volumes.keys() != self._deployment.volumes.keys() or not _is_stopped(deployed):
+            raise Conflict("another command changed the project during the hand-back", hint=_REPEAT)
+        for name in self._plan.destinations:
+            if users := volumes[name].task_ids:
+                hint = f"stop the workload of that task, and {_REPEAT}"
+                raise Conflict(f"cannot hand back volume {name}, because task {users[0]} still uses it", hint=hint)
+        generations = {workload.record.uid: workload.record.generation for workload in deployed.workloads}
+        return generations, [volumes[name].id for name in self._plan.destinations]
+
+    def _roll_back(self, services: Sequence[str], may_be_recorded: bool) -> None:
+        self._archives.delete()
+        try:
+            if may_be_recorded:
+                delete_hand_back(self._deployment)
+            if services:
+                start_services(self._deployment.client, self._read_deployed(), services, self._options.timeout_s)
+        except CloudlessError as error:
+            warn(
+                f"the hand-back was canceled, but the services may still be stopped ({error.message}); to start them, "
+                "run `cloudless compose up --no-take-over`"
+            )
+        else:
+            restarted = ", and the cluster's services are running again" if services else ""
+            report(f"the hand-back was canceled: the local data is unchanged{restarted}")
+
+    def _finish(self) -> None:
+        deployment = self._deployment
+        installation = Installation(deployment, self._plan, self._record, self._archives, self._engine)
+        try:
+            self._archives.download(deployment, self._plan.destinations)
+            installation.run()
+            deployed = self._read_deployed()
+            workloads = [*deployed.services.values(), *deployed.one_offs]
+            remove_services(deployment.client, deployment.namespace, deployment.project.name, workloads, self._options)
+            save_hand_back(deployment, replace(installation.record, is_complete=True))
+        except BaseException as error:
+            warn(
+                f"the hand-back is unfinished, so do not start Docker Compose yet. To finish it, {_REPEAT}. To start "
+                "the cluster's services instead, run `cloudless compose up --no-take-over`"
+            )
+            if isinstance(error, OSError):
+                raise Unavailable(f"cannot put the data in place: {error}") from error
+            raise
+        finally:
+            _report_kept_data(installation.record)
+        self._archives.delete()
+
+    def _read_deployed(self) -> DeployedProject:
+        return read_deployed_project(self._deployment.client, self._deployment.namespace)
+
+
+def _is_active(workload: Workload) -> bool:
+    return not is_stopped(workload) or has_pending_start(workload)
+
+
+def _is_stopped(deployed: DeployedProject) -> bool:
+    return not any(map(_is_active, deployed.services.values()))
+
+
+def _report_kept_data(record: HandBackRecord) -> None:
+    for source, volume in record.kept:
+        report(f"the old data of {source} is kept in Docker volume {volume}")

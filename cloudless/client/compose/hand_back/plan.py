@@ -1,0 +1,78 @@
+"""Map the cluster's volumes of a project to the places where Docker Compose expects their data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from cloudless.client.compose.deployed_project import list_tasks
+from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.local_docker import docker_cli
+from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.core.compose.hand_back.anonymous_data import list_own_volumes
+from cloudless.core.manifest.document import parse_manifest
+from cloudless.core.model import WorkloadSpec
+from cloudless.core.tasks.image_volume_paths import normalize_paths
+from cloudless.core.volumes.names import parse_name
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replica:
+    """A replica that may have anonymous data. `declared` has the known `VOLUME` paths of its image."""
+
+    service: str
+    workload: str
+    spec: WorkloadSpec
+    slot: int
+    declared: tuple[str, ...]
+
+    @property
+    def label(self) -> str:
+        return f"the anonymous volumes of {self.service}-{self.slot + 1}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HandBackPlan:
+    """The destinations of a project's data. Only volumes that exist in the cluster are included.
+
+    `named` maps claims to Docker volumes. `destinations` describes the destination of every copied volume.
+    """
+
+    specs: Mapping[str, WorkloadSpec]
+    named: Mapping[str, str]
+    folders: tuple[Folder, ...]
+    replicas: tuple[Replica, ...]
+    destinations: Mapping[str, str]
+
+
+def plan_hand_back(deployment: Deployment) -> HandBackPlan:
+    conversion = deployment.full_conversion
+    stored = {name for name, volume in deployment.volumes.items() if volume.id and not volume.drive}
+    manifests = {service: parse_manifest(document) for service, document in conversion.manifests.items()}
+    named = {claim: volume.docker_name for claim, volume in conversion.prerequisites.volumes.items() if claim in stored}
+    folders = [folder for name, folder in conversion.prerequisites.folders.items() if name in stored]
+    destinations = {claim: f"Docker volume {name}" for claim, name in named.items()}
+    destinations |= {folder.name: folder.path for folder in folders}
+    replicas = []
+    for service, manifest in manifests.items():
+        declared = _list_declared_paths(deployment, manifest.name, manifest.spec.image)
+        owned = (name for name in map(parse_name, stored) if name and name.workload == manifest.name)
+        for slot in sorted({*range(max(manifest.spec.replicas, 1)), *(name.slot or 0 for name in owned)}):
+            replica = Replica(service=service, workload=manifest.name, spec=manifest.spec, slot=slot, declared=declared)
+            own = stored.intersection(list_own_volumes(manifest.name, manifest.spec, slot))
+            destinations |= dict.fromkeys(sorted(own), replica.label)
+            replicas.append(replica)
+    return HandBackPlan(
+        specs={service: manifest.spec for service, manifest in manifests.items()},
+        named=named,
+        folders=tuple(sorted(folders, key=lambda folder: folder.path)),
+        replicas=tuple(replicas),
+        destinations=destinations,
+    )
+
+
+def _list_declared_paths(deployment: Deployment, workload: str, image: str) -> tuple[str, ...]:
+    tasks = list_tasks(deployment.client, deployment.namespace, workload)
+    reported = [path for task in tasks for path in task.observed.declared_paths]
+    local = (docker_cli.find_image(image) or {}).get("Config") or {}
+    return tuple(normalize_paths((*reported, *(local.get("Volumes") or ()))))
