@@ -1,12 +1,14 @@
 """Take over the containers and the data of projects that Docker Compose runs."""
 
 import re
+import subprocess
 
 import pytest
 
 from tests.docker_engine import IMAGE, image_layer
 from tests.integration.cluster_spec import with_cluster
-from tests.integration.compose_shell import COMPOSE_CLUSTER, QUICK
+from tests.integration.compose_shell import COMPOSE_CLUSTER, QUICK, TIMEOUT_S
+from tests.processes.compose_config_fixtures import compose  # noqa: F401
 from tests.processes.image_registry import ImageRegistry
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(COMPOSE_CLUSTER)]
@@ -120,12 +122,18 @@ def test_partial_takeover_keeps_the_host_name_for_a_later_deployment(shell):
     assert shell.compose("exec", "web", "hostname").stdout.strip() == hostname
 
 
-def test_wiki_is_handed_back_and_taken_over_again(shell):
+def test_wiki_is_handed_back_and_taken_over_again(shell, compose):  # noqa: F811
+    def docker_compose(*words):
+        options = {"cwd": shell.folder, "env": shell.environment, "stdin": subprocess.DEVNULL, "timeout": TIMEOUT_S}
+        return subprocess.check_output([*compose, *words], text=True, **options)
+
     shell.write(
         "compose.yaml",
         f"""
         services:
-          db: {{image: "{IMAGE}", command: sleep 999, volumes: ["data:/data", "./files:/files", "/cache"], {QUICK}}}
+          db:
+            <<: {{image: "{IMAGE}", command: sleep 999, network_mode: none, {QUICK}}}
+            volumes: ["data:/data", "./files:/files", "/cache"]
         volumes: {{data: }}
         """,
     )
@@ -137,9 +145,8 @@ def test_wiki_is_handed_back_and_taken_over_again(shell):
 
     shell.compose("down", "--hand-back")
     assert sorted(path.name for path in (shell.folder / "files").iterdir()) == ["draft", "rows"]
-    docker_compose = ("compose", f"--project-directory={shell.folder}")
-    shell.docker(*docker_compose, "up", "-d")
-    read = shell.docker(*docker_compose, "exec", "-T", "db", "sh", "-c", f"stat -c %u:%g /data; {append}", "second")
+    docker_compose("up", "-d")
+    read = docker_compose("exec", "-T", "db", "sh", "-c", f"stat -c %u:%g /data; {append}", "second")
     assert read.split() == ["70:71", *["first", "second"] * 3]
 
     assert "was handed back" in shell.compose("up", "-d", "--yes", code=5).stderr

@@ -56,7 +56,7 @@ def measure(location: str) -> int:
 
 
 def write_entries(location: str, entries: Iterable[TarEntry]) -> None:
-    """Add or replace files, with their owners and modes. The entry "." sets those of the location itself."""
+    """Add or replace files, with their owners and modes. The entry "." describes the location itself."""
     with (
         docker_project.mount_volumes({".": location}, is_writable=True) as container,
         docker_cli.feed("cp", "-", f"{container}:/") as output,
