@@ -50,6 +50,10 @@ class HiddenLocation(NamedTuple):
 
 
 def list_hidden_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
+    return (hidden for hidden in _list_replaced_locations(facts) if not _is_prepared(facts, hidden.new))
+
+
+def _list_replaced_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
     for service, manifest in facts.manifests.items():
         has_previous = service in facts.previous
         if not has_previous and not _list_departed(facts):
@@ -65,12 +69,15 @@ def list_hidden_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
         for hidden in _compare_layouts(service, previous_service, before, after):
             if switches_mounts and hidden.old.storage.kind is StorageKind.HOST_PATH:
                 continue  # See `bind_mount_changes`.
-            if _may_have_data(facts, hidden.old.storage) and not _is_prepared(facts, hidden.new):
+            if _may_have_data(facts, hidden.old.storage):
                 yield hidden
 
 
 def list_unmounted_storages(facts: SafeguardFacts) -> Iterator[tuple[str, Storage]]:
-    """Yield the name of each workload that would be removed, with each volume that only such workloads mount."""
+    """Yield the name of each workload that would be removed, with each volume that only such workloads mount.
+
+    A volume does not count if the renamed service gets a prepared copy of it.
+    """
     removals = list_removals(facts.desired, facts.observed)
     if not removals:
         return
@@ -81,9 +88,12 @@ def list_unmounted_storages(facts: SafeguardFacts) -> Iterator[tuple[str, Storag
     specs.update((manifest.name, manifest.spec) for manifest in manifests)
     layouts = (_build_layout(name, spec, with_read_only_paths=True) for name, spec in specs.items())
     mounted = {storage for layout in layouts for storage in layout.list_storages()}
+    copied = {hidden.old for hidden in _list_replaced_locations(facts) if _is_prepared(facts, hidden.new)}
     for record in (workload.record for workload in removals if ONE_OFF_ANNOTATION not in workload.record.annotations):
         for storage in dict.fromkeys(ServiceLayout(record.name, record.spec).list_storages()):
-            if storage.kind is StorageKind.VOLUME and storage not in mounted and _may_have_data(facts, storage):
+            if storage in mounted or Location(storage, ".") in copied:
+                continue
+            if storage.kind is StorageKind.VOLUME and _may_have_data(facts, storage):
                 yield record.name, storage
 
 

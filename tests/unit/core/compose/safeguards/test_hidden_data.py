@@ -103,6 +103,11 @@ def test_a_renamed_service_keeps_its_folders_but_not_its_own_volumes(edit):
     assert "import shop/app.image-volumes.0" in risk.remedy
 
 
+def test_a_renamed_service_is_no_risk_after_its_image_volume_was_copied(edit):
+    services = ({"web": {"volumes": ["./db:/x"]}}, {"app": {"volumes": ["./db:/x"]}})
+    assert find(edit(*services, remove_orphans=True, prepared=["app.image-volumes.0"]), "web.image-volumes.0:.") == []
+
+
 def test_a_service_that_is_renamed_together_with_its_folder(edit):
     (risk,) = find(edit(["./db:/x"], {"app": {"image": "y", "volumes": ["./uploads:/x"]}}), f"{DB}:.")
     assert risk.problem.startswith("service app would start without the data at /x")
