@@ -62,7 +62,8 @@ def plan_departure(
     if len(destinations) > 1:
         plan.steps.extend(format_names("Wait for new standbys of {}", protected))
     else:
-        plan.warnings.extend(format_names("no node remains for the standbys of {}", protected))
+        warning = "no node remains for the standbys of {}; remove them with `cloudless volume unprotect VOLUME`"
+        plan.warnings.extend(format_names(warning, protected))
     return plan
 
 
