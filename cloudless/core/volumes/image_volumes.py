@@ -50,6 +50,13 @@ def build_subdirectory_name(path: str) -> str:
     return name if len(name) <= NAME_LENGTH_MAX else hashlib.sha256(name.encode()).hexdigest()
 
 
+def parse_subdirectory_name(name: str) -> str:
+    """Return the `VOLUME` path that a subdirectory stores, or "" if its name is not an encoded path."""
+    encoded = re.sub(rb"%([0-9A-F]{2})", lambda match: bytes([int(match[1], 16)]), name.encode(errors="replace"))
+    path = encoded.decode(errors="replace")
+    return path if path.startswith("/") and build_subdirectory_name(path) == name else ""
+
+
 def find_image_volume_id(task: TaskDesired) -> str:
     """Return the ID of a task's image volume, or "" if the task has none."""
     volume_id = task.volume_ids.get(IMAGE_VOLUME, "")

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
-from urllib.parse import unquote
 
 from cloudless.core.compose.names import to_hashed_name
 from cloudless.core.model import Volume, WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
-from cloudless.core.volumes.image_volumes import build_image_volume_name, build_subdirectory_name
+from cloudless.core.volumes.image_volumes import (
+    build_image_volume_name,
+    build_subdirectory_name,
+    parse_subdirectory_name,
+)
 from cloudless.core.volumes.names import build_volume_name
 
 
@@ -32,7 +35,7 @@ def list_anonymous_sources(
 ) -> Iterator[AnonymousSource]:
     """`declared` has the known `VOLUME` paths of the image, and `directories` lists those of each cluster volume."""
     image_volume = build_image_volume_name(workload, slot)
-    stored = (unquote(name) for name in directories.get(image_volume, ()) if name.startswith("%2F") and "/" not in name)
+    stored = filter(None, map(parse_subdirectory_name, directories.get(image_volume, ())))
     own = (mount for mount in spec.volumes if _is_anonymous(workload, mount))
     sources = [AnonymousSource(mount.mount_path, build_volume_name(workload, mount, slot), ".") for mount in own]
     for path in sorted(path for path in {*declared, *stored} if not is_mounted(spec, path)):
