@@ -24,7 +24,7 @@ PAUSE_MAX_S = 6 * 3600
 
 
 def plan_pause(view: View, name: str, duration_s: float, now_ms: int) -> Change | None:
-    """Start a pause or set its deadline. A duration of 0 ends it."""
+    """Start a pause or set its deadline. A duration of 0 resumes the target."""
     if not 0 <= duration_s <= PAUSE_MAX_S:
         raise InvalidSpec([FieldViolation("duration_s", f"a pause can last at most {PAUSE_MAX_S // 3600} hours")])
     target = catalog.get_target(view, name)
