@@ -164,7 +164,7 @@ def _run_step(machine: Machine, *arguments: str) -> str:
 
 
 def _last_line(output: str) -> str:
-    """The output may begin with a login banner."""
+    """The output may start with a login banner."""
     return output.strip().rpartition("\n")[2]
 
 

@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision
-from cloudless.coordinator.backups.volumes.copy_verification import CopyVerification
+from cloudless.coordinator.backups.recovery.copy_verification import CopyVerification
 from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core.backups.recovery.state_backups import get_status
+from cloudless.core.backups.recovery.target_moves import CopyFault, build_incomplete_error, plan_moved_records
 from cloudless.core.backups.volumes import catalog
-from cloudless.core.backups.volumes.target_moves import CopyFault, build_incomplete_error, plan_moved_records
 from cloudless.core.backups.volumes.target_pauses import plan_pause, require_movable
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.plan import Change

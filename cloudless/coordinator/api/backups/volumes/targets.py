@@ -24,10 +24,10 @@ from cloudless.coordinator.backups.volumes.target_probe import TargetProbe
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.recovery.state_checks import request_deletion
+from cloudless.core.backups.recovery.target_moves import is_move
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.checks import configure_checks
 from cloudless.core.backups.volumes.requests import require_not_paused, require_not_restoring
-from cloudless.core.backups.volumes.target_moves import is_move
 from cloudless.core.backups.volumes.target_pauses import clear_pause, plan_pause, require_movable
 from cloudless.core.backups.volumes.targets import (
     TargetCredentials,

@@ -17,14 +17,14 @@ from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.coordinator.backups.volumes.target_probe import PROBE_PATH
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.recovery.state_backups import get_status
-from cloudless.core.backups.volumes import catalog
-from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.volumes.target_moves import (
+from cloudless.core.backups.recovery.target_moves import (
     CopyFault,
     ExpectedRepository,
     explain_missing,
     list_volume_repositories,
 )
+from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.state import View
 from cloudless.errors import BackupError, CorruptBackup, RepositoryLocked, RepositoryMissing, WrongKey

@@ -2,8 +2,8 @@
 
 import pytest
 
+from cloudless.core.backups.recovery.target_moves import ExpectedRepository, explain_missing
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.volumes.target_moves import ExpectedRepository, explain_missing
 from cloudless.core.backups.wal.batches import format_batch_tags
 from cloudless.core.model.storage.wal_archive import WalStream
 
