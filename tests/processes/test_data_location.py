@@ -2,15 +2,20 @@
 
 import os
 import subprocess
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.data_location import move, preflight, record
-from cloudless.adapters.data_location.attachment import read_mounts
+from cloudless.adapters.data_location.attachment import attach_data, find_start_obstacle, read_mounts
 from cloudless.adapters.data_location.move import DataMover
+from cloudless.cli.install import installer
+from cloudless.cli.install.systemd import ServiceState
 from cloudless.cli.machines.host_maintenance import host_cleanup
 from cloudless.errors import Conflict, HostNotReady
+from cloudless.settings import read_agent_settings
 
 pytestmark = pytest.mark.root
 POOL_BYTES = 8 << 20
@@ -53,7 +58,19 @@ class Host:
 
     def move_to(self, disk):
         self.open_mover().request(disk)
+        (self.root / record.DUE_FILE.name).touch()
         return self.boot()
+
+    def bind(self, source, path):
+        subprocess.run(["mount", "--bind", source, path], check=True)
+
+    def move_twice(self):
+        """Return both disks. The first still has the old copy."""
+        first, second = self.add_disk("first"), self.add_disk("second")
+        self.move_to(first)
+        self.open_mover().delete_old_copy()
+        self.move_to(second)
+        return first, second
 
 
 @pytest.fixture
@@ -88,6 +105,17 @@ def test_an_agent_restart_without_a_boot_does_not_move_the_data(host):
     host.open_mover().request(host.add_disk("disk"))
     host.open_mover().prepare_start()
     assert (host.open_mover().location.disk, host.open_mover().location.phase) == ("", record.REQUESTED)
+
+
+def test_a_request_without_its_reboot_is_discarded_at_a_later_boot(host):
+    disk = host.add_disk("disk")
+    (host.root / record.DUE_FILE.name).touch()
+    host.open_mover().request(disk)
+
+    location = host.boot()
+
+    assert (location.disk, location.phase, os.listdir(disk)) == ("", "", ["lost+found"])
+    assert "interrupted before it rebooted" in location.error
 
 
 @pytest.mark.parametrize("step", ["_create_store", "sync_filesystem", "find_difference", "name_old_copy"])
@@ -136,7 +164,9 @@ def test_without_the_disk_the_agent_waits_and_the_old_copy_cannot_be_deleted(hos
             action()
 
     assert (os.listdir(host.data), os.listdir(disk)) == ([record.MOVED_MARKER], [])
+    assert "that disk is not mounted" in find_start_obstacle(host.root / "record.json").message
     host.mount(disk)
+    assert find_start_obstacle(host.root / "record.json") is None
     host.open_mover().prepare_start()
     assert (host.data / "volumes/rows").read_text() == "1"
 
@@ -156,6 +186,51 @@ def test_a_second_move_requires_the_deletion_of_the_old_copy(host):
     assert os.listdir(first) == ["lost+found"]
     assert (host.data / "volumes/rows").read_text() == "2"
     assert host.data.stat().st_dev == second.stat().st_dev
+
+
+@pytest.mark.parametrize("has_old_id", [True, False])
+def test_the_current_disk_at_the_old_path_is_neither_marked_nor_deleted(host, has_old_id):
+    first, second = host.move_twice()
+    if not has_old_id:
+        record.save_record(replace(host.open_mover().location, old_store_id=""), host.root / "record.json")
+    host.unmount(first)
+    host.bind(second, first)
+
+    host.boot()
+    host.open_mover().delete_old_copy()
+
+    assert not host.boot().old_copy
+    assert (host.data / "volumes/rows").read_text() == "1"
+
+
+def test_the_data_of_another_host_at_the_old_path_is_not_deleted(host):
+    first, _ = host.move_twice()
+    (first / record.STORE / record.STORE_ID).write_text("other")
+    host.open_mover().delete_old_copy()
+    assert (first / record.STORE / "data/volumes/rows").exists()
+
+
+def test_a_mount_of_the_source_during_the_copy_does_not_survive_the_switch(host, monkeypatch):
+    monkeypatch.setattr(move, "find_difference", lambda *_: attach_data(host.open_mover().location))
+    _, second = host.move_twice()
+    assert host.data.stat().st_dev == second.stat().st_dev
+
+
+def test_no_agent_starts_on_another_mount_at_the_data_directory(host):
+    first, _ = host.move_twice()
+    host.unmount(host.data)
+    host.bind(first, host.data)
+    with pytest.raises(HostNotReady, match="another directory is mounted"):
+        host.open_mover().prepare_start()
+
+
+def test_the_installer_does_not_disturb_a_running_copy(host, monkeypatch):
+    location = record.DataLocation(data_dir=str(host.data), target="/mnt/data", phase=record.COPYING)
+    monkeypatch.setattr(installer, "load_record", lambda _: location)
+    settings = read_agent_settings({"CLOUDLESS_NODE_ID": "h1", "CLOUDLESS_COORDINATOR_ADDR": "h1:1"})
+    systemd = SimpleNamespace(is_available=True, read_state=lambda _: ServiceState(active="active"))
+    with pytest.raises(Conflict, match="while it is copying its data to /mnt/data"):
+        installer._attach_agent_data(settings, systemd)
 
 
 def test_unsuitable_targets_and_sources_are_rejected(host):
@@ -182,13 +257,34 @@ def test_unsuitable_targets_and_sources_are_rejected(host):
     assert not host.open_mover().location.phase
 
 
-def test_retiring_the_host_deletes_the_moved_data_and_the_old_copy(host, monkeypatch):
-    disk = host.add_disk("disk")
-    location = host.move_to(disk)
+def delete_data(host, monkeypatch):
     monkeypatch.setattr(host_cleanup, "RECORD_FILE", host.root / "record.json")
-    script = host_cleanup._DELETE_DIRECTORIES + host_cleanup._build_moved_data_deletion(location)
+    monkeypatch.setattr(host_cleanup, "DUE_FILE", host.root / record.DUE_FILE.name)
+    script = host_cleanup.build_deletion([str(host.data)], host.open_mover().location)
+    return subprocess.run(["sh", "-ec", script], capture_output=True, text=True, check=False)
 
-    subprocess.run(["sh", "-ec", script, "sh", host.data], check=True)
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_retiring_the_host_deletes_the_moved_data_and_the_old_copy(host, monkeypatch, has_rebooted):
+    disk = host.add_disk("disk")
+    host.move_to(disk)
+    if has_rebooted:
+        host.unmount(host.data)
+
+    assert delete_data(host, monkeypatch).returncode == 0
 
     assert os.listdir(disk) == ["lost+found"]
     assert sorted(os.listdir(host.root)) == ["disk", "disk.img", "in-use"]
+
+
+def test_retiring_the_host_fails_until_its_disk_is_mounted(host, monkeypatch):
+    first, second = host.move_twice()
+    host.unmount(host.data)
+    host.unmount(second)
+    result = delete_data(host, monkeypatch)
+    assert result.returncode == 1
+    assert "is not mounted" in result.stderr
+
+    host.mount(second)
+    assert delete_data(host, monkeypatch).returncode == 0
+    assert os.listdir(first) == os.listdir(second) == ["lost+found"]

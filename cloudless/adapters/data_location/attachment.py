@@ -7,7 +7,15 @@ from contextlib import suppress
 from pathlib import Path
 
 from cloudless.adapters.data_location.programs import run_program
-from cloudless.adapters.data_location.record import MOVED_MARKER, RECORD_FILE, STORE, DataLocation, has_store
+from cloudless.adapters.data_location.record import (
+    MOVED_MARKER,
+    RECORD_FILE,
+    STORE,
+    DataLocation,
+    has_old_copy,
+    has_store,
+    load_host_record,
+)
 from cloudless.adapters.host.durable_files import sync_directory
 from cloudless.adapters.host.mounts import MOUNTS, Mount, parse_mounts
 from cloudless.errors import HostNotReady
@@ -32,6 +40,11 @@ def attach_data(location: DataLocation) -> None:
                 f"cannot mount {location.content_dir} at the data directory {data_dir}: {error.strerror}",
                 hint="check the disk and the kernel log (`dmesg`)",
             ) from error
+    if has_store(location.disk, location.store_id) and not data_dir.samefile(location.content_dir):
+        raise HostNotReady(
+            f"the agent's data is in {location.content_dir}, but another directory is mounted at {data_dir}",
+            hint=f"unmount {data_dir}, or reboot the host",
+        )
     if os.path.exists(data_dir / MOVED_MARKER):
         raise HostNotReady(
             f"the directory {data_dir} does not contain the agent's current data, which has moved to another disk",
@@ -47,13 +60,29 @@ def require_disk(location: DataLocation) -> None:
         )
 
 
+def find_start_obstacle(record_file: Path = RECORD_FILE) -> HostNotReady | None:
+    """Return why the host's agent cannot start on its data, which the agent itself cannot report to the cluster."""
+    try:
+        location = load_host_record(record_file)
+        if location.is_copying:
+            return HostNotReady(
+                f"the agent is copying its data to {location.target}",
+                hint="wait for the copy; the tasks then start automatically",
+            )
+        if location.disk and location.data_dir not in read_mounts():
+            require_disk(location)
+    except HostNotReady as error:
+        return error
+    return None
+
+
 def _set_old_copy_aside(location: DataLocation) -> None:
     """Complete a switch. Afterward, the old copy and the empty mount point both contain the marker."""
     data_dir, old_copy = Path(location.data_dir), Path(location.old_copy)
     if old_copy.parent == data_dir.parent and not old_copy.exists() and _has_data(data_dir):
         data_dir.rename(old_copy)
     data_dir.mkdir(mode=0o700, exist_ok=True)
-    for directory in (data_dir, old_copy) if location.old_copy else (data_dir,):
+    for directory in (data_dir, old_copy) if has_old_copy(location) else (data_dir,):
         with suppress(OSError):  # The old disk may be full, broken or absent.
             (directory / MOVED_MARKER).touch()
             sync_directory(directory)

@@ -22,7 +22,7 @@ from cloudless.adapters.data_location import record
 from cloudless.adapters.data_location.attachment import attach_data, read_mounts, require_disk
 from cloudless.adapters.data_location.preflight import POOL_FILE, check_move, find_mount, name_old_copy
 from cloudless.adapters.data_location.programs import run_program
-from cloudless.adapters.data_location.record import STORE, STORE_DATA, STORE_ID, has_store
+from cloudless.adapters.data_location.record import STORE, STORE_DATA, STORE_ID, has_old_copy, has_store
 from cloudless.adapters.host.durable_files import sync_filesystem, write_durably
 from cloudless.adapters.host.tree_copy import find_difference
 from cloudless.errors import CloudlessError, Conflict
@@ -43,25 +43,22 @@ class DataMover:
     ) -> None:
         self._reserve_bytes = reserve_mb << 20
         self._record_file = record_file
+        self._due_file = record_file.with_name(record.DUE_FILE.name)
         self._in_use_file = in_use_file
         self.location = record.load_record(data_dir, record_file)
 
     def request(self, target: Path) -> None:
-        """Move the data at the next boot. Raises Conflict or OSError."""
+        """Move the data at the next boot, if `DUE_FILE` has been created by then. Raises Conflict or OSError."""
         self._require_no_copy()
         check_move(self.location, target, self._reserve_bytes)
         self._discard_partial_copy()
+        self._due_file.unlink(missing_ok=True)
         self._in_use_file.touch()
         self._update(target=str(target), target_id=secrets.token_hex(16), phase=record.REQUESTED, error="")
 
-    def cancel(self) -> None:
-        self._require_no_copy()
-        if self.location.phase:
-            self._update(phase="", error="the move was canceled")
-
     def prepare_start(self, mount_wait_s: float = MOUNT_WAIT_S) -> None:
         """Carry out a move that is due, and mount the data. Raises HostNotReady if the data is unavailable."""
-        if self.location.phase in (record.COPYING, record.VERIFYING):
+        if self.location.is_copying:
             self._abandon("the copy was interrupted by a restart of the host or the agent")
         elif self.location.phase and not self._in_use_file.exists():
             self._in_use_file.touch()
@@ -79,19 +76,21 @@ class DataMover:
             return
         require_disk(self.location)
         attach_data(self.location)
-        old_copy = self.location.old_copy_root
-        if old_copy.exists():
-            _require_no_mounts(old_copy)
-            shutil.rmtree(old_copy)
-            sync_filesystem(old_copy.parent)
-        self._update(old_copy="")
+        if has_old_copy(self.location):
+            if old_disk := self.location.old_disk:
+                _delete_store(Path(old_disk, STORE))
+            else:
+                _delete_tree(Path(self.location.old_copy))
+        self._update(old_copy="", old_store_id="")
 
     def _move(self, mount_wait_s: float) -> None:
+        if not self._due_file.exists():
+            raise Conflict("the command was interrupted before it rebooted the host")
+        self._due_file.unlink()
         self._update(phase=record.COPYING)
         target, source = Path(self.location.target), self.location.content_dir
         self._wait_for_disks(target, mount_wait_s)
-        if self.location.disk and self.location.data_dir in read_mounts():
-            run_program("umount", self.location.data_dir)
+        self._detach_source()
         _require_no_mounts(source)
         logger.info("copying the data directory to {}; tasks start when the copy is complete", target)
         copy = _create_store(target, self.location.target_id)
@@ -99,10 +98,21 @@ class DataMover:
         self._update(phase=record.VERIFYING)
         if difference := find_difference(source, copy):
             raise OSError(errno.EIO, f"the copy of {source / difference} does not match the original")
-        old_copy = str(name_old_copy(self.location))
-        store_id = self.location.target_id
-        self._update(disk=str(target), store_id=store_id, old_copy=old_copy, target="", target_id="", phase="")
-        logger.info("moved the data directory to {}; the old copy is {}", target, old_copy)
+        self._detach_source()  # Another program may have mounted it during the copy.
+        self._update(
+            disk=str(target),
+            store_id=self.location.target_id,
+            old_copy=str(name_old_copy(self.location)),
+            old_store_id=self.location.store_id,
+            target="",
+            target_id="",
+            phase="",
+        )
+        logger.info("moved the data directory to {}; the old copy is {}", target, self.location.old_copy)
+
+    def _detach_source(self) -> None:
+        if self.location.disk and self.location.data_dir in read_mounts():
+            run_program("umount", self.location.data_dir)
 
     def _wait_for_disks(self, target: Path, timeout_s: float) -> None:
         deadline_s = time.monotonic() + timeout_s
@@ -129,13 +139,10 @@ class DataMover:
 
     def _discard_partial_copy(self) -> None:
         if has_store(self.location.target, self.location.target_id):
-            store = Path(self.location.target, STORE)
-            if (store / STORE_DATA).exists():  # The ID is deleted last, so that an interrupted deletion can continue.
-                shutil.rmtree(store / STORE_DATA)
-            shutil.rmtree(store)
+            _delete_store(Path(self.location.target, STORE))
 
     def _require_no_copy(self) -> None:
-        if self.location.phase in (record.COPYING, record.VERIFYING):
+        if self.location.is_copying:
             raise Conflict(
                 f"the agent is copying its data to {self.location.target}",
                 hint="wait for the copy, or abandon it with `systemctl restart cloudless-agent`",
@@ -154,6 +161,18 @@ def _create_store(target: Path, store_id: str) -> Path:
     write_durably(store / STORE_ID, store_id)
     (store / STORE_DATA).mkdir()
     return store / STORE_DATA
+
+
+def _delete_store(store: Path) -> None:
+    if (store / STORE_DATA).exists():  # The ID is deleted last, so that an interrupted deletion can continue.
+        _delete_tree(store / STORE_DATA)
+    _delete_tree(store)
+
+
+def _delete_tree(top: Path) -> None:
+    _require_no_mounts(top)
+    shutil.rmtree(top)
+    sync_filesystem(top.parent)
 
 
 def _copy_tree(source: Path, copy: Path) -> None:

@@ -10,6 +10,7 @@ from cloudless.adapters.host.durable_files import write_durably
 from cloudless.errors import HostNotReady
 
 RECORD_FILE = Path("/etc/cloudless/agent-data.json")
+DUE_FILE = RECORD_FILE.with_suffix(".due")
 STORE, STORE_ID, STORE_DATA = "cloudless-data", "id", "data"
 MOVED_MARKER = "moved"
 REQUESTED, COPYING, VERIFYING = "requested", "copying", "verifying"
@@ -23,6 +24,7 @@ class DataLocation:
     disk: str = ""
     store_id: str = ""
     old_copy: str = ""
+    old_store_id: str = ""
     target: str = ""
     """The destination of the last move that has not succeeded. It may contain a partial copy with `target_id`."""
     target_id: str = ""
@@ -36,10 +38,14 @@ class DataLocation:
         return Path(self.disk, STORE, STORE_DATA) if self.disk else Path(self.data_dir)
 
     @property
-    def old_copy_root(self) -> Path:
-        """The directory to delete with the old copy."""
+    def is_copying(self) -> bool:
+        return self.phase in (COPYING, VERIFYING)
+
+    @property
+    def old_disk(self) -> str:
+        """The `disk` before the last move, or "" if that was the first move."""
         old_copy = Path(self.old_copy)
-        return old_copy.parent if old_copy.parts[-2:] == (STORE, STORE_DATA) else old_copy
+        return str(old_copy.parents[1]) if old_copy.parts[-2:] == (STORE, STORE_DATA) else ""
 
 
 def parse_record(text: str) -> DataLocation:
@@ -52,15 +58,20 @@ def format_record(location: DataLocation) -> str:
     return json.dumps(asdict(location))
 
 
+def load_host_record(path: Path = RECORD_FILE) -> DataLocation:
+    """Return the record of the host's installed agent. Raises HostNotReady."""
+    try:
+        return parse_record(path.read_text())
+    except (FileNotFoundError, PermissionError):
+        return DataLocation()
+    except (OSError, ValueError) as error:
+        raise HostNotReady(f"cannot read {path}: {error}", hint="repair or restore that file") from error
+
+
 def load_record(data_dir: Path, path: Path = RECORD_FILE) -> DataLocation:
     """Return the record of a data directory. The host's record does not apply to other agents on the host."""
     unmoved = DataLocation(data_dir=str(data_dir.resolve()))
-    try:
-        location = parse_record(path.read_text())
-    except (FileNotFoundError, PermissionError):
-        return unmoved
-    except (OSError, ValueError) as error:
-        raise HostNotReady(f"cannot read {path}: {error}", hint="repair or restore that file") from error
+    location = load_host_record(path)
     return location if location.data_dir == unmoved.data_dir else unmoved
 
 
@@ -69,7 +80,20 @@ def save_record(location: DataLocation, path: Path = RECORD_FILE) -> None:
 
 
 def has_store(disk: str, store_id: str) -> bool:
+    return bool(store_id) and _read_store_id(disk) == store_id
+
+
+def has_old_copy(location: DataLocation) -> bool:
+    """Return whether the old copy is at its path. Another disk, even the current one, may be mounted there by now."""
+    if not location.old_disk:
+        return bool(location.old_copy) and Path(location.old_copy).is_dir() and not Path(location.old_copy).is_symlink()
+    if location.old_store_id:
+        return has_store(location.old_disk, location.old_store_id)
+    return _read_store_id(location.old_disk) not in ("", location.store_id)
+
+
+def _read_store_id(disk: str) -> str:
     try:
-        return bool(store_id) and Path(disk, STORE, STORE_ID).read_text() == store_id
+        return Path(disk, STORE, STORE_ID).read_text()
     except OSError:
-        return False
+        return ""

@@ -14,18 +14,18 @@ from cloudless.errors import Conflict
 
 @click.command("move-data")
 @click.option("--check", type=click.Path(path_type=Path), help="Check whether the data can move to this directory.")
-@click.option("--request", type=click.Path(path_type=Path), help="Move the data to this directory at the next boot.")
-@click.option("--cancel", is_flag=True, help="Withdraw the request.")
+@click.option("--request", type=click.Path(path_type=Path), help="Prepare the move to this directory.")
 @click.option("--delete-old", is_flag=True, help="Delete the old copy.")
 @rejects_cluster("use `cloudless node move-data` to move the data of another host.")
 @text_only
-def move_agent_data(check: Path | None, request: Path | None, cancel: bool, delete_old: bool) -> None:
+def move_agent_data(check: Path | None, request: Path | None, delete_old: bool) -> None:
     """Run one step of `node move-data` on this host.
 
     The command prints the location of the agent's data as JSON.
     """
     from cloudless.adapters.data_location.move import DataMover
     from cloudless.adapters.data_location.preflight import check_move
+    from cloudless.adapters.data_location.record import has_old_copy
     from cloudless.cli.install.service_paths import AGENT, Layout
     from cloudless.cli.install.uninstall import InstalledService
     from cloudless.settings import AgentSettings
@@ -39,10 +39,8 @@ def move_agent_data(check: Path | None, request: Path | None, cancel: bool, dele
             estimate = asdict(check_move(mover.location, check.resolve(), settings.disk_reserve_mb << 20))
         if request:
             mover.request(request.resolve())
-        if cancel:
-            mover.cancel()
         if delete_old:
             mover.delete_old_copy()
     except OSError as error:
         raise Conflict(f"cannot access the agent's data: {error}", hint="check the disk and its free space") from error
-    click.echo(json.dumps({**asdict(mover.location), **estimate}))
+    click.echo(json.dumps({**asdict(mover.location), **estimate, "has_old_copy": has_old_copy(mover.location)}))

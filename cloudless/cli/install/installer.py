@@ -96,7 +96,7 @@ class Installer:
         desired = _resolve_service_settings(options, file)
         environ = {"PATH": PATH, **desired}
         settings = _read_settings(role, environ)
-        _attach_agent_data(settings)
+        _attach_agent_data(settings, systemd)
         bootstraps = _is_bootstrapping(settings)
         if bootstraps:
             self._require_data(settings)
@@ -163,7 +163,7 @@ class Installer:
         role, systemd = options.role, Systemd(self.layout.booted)
         environ = {"PATH": PATH, **_resolve_service_settings(options, SettingsFile(self.layout.settings_file(role)))}
         settings = _read_settings(role, environ)
-        _attach_agent_data(settings)
+        _attach_agent_data(settings, systemd)
         if not systemd.is_available or systemd.read_state(unit_name(role)).is_stopped:
             self._prepare(settings, environ)
         if token and (identity := IdentityDir(settings.identity_dir).load()) is not None:
@@ -381,10 +381,17 @@ def _token_command(settings: CoordinatorSettings | AgentSettings) -> str:
     return f"cloudless token create --role {role} --name {settings.node_id}"
 
 
-def _attach_agent_data(settings: CoordinatorSettings | AgentSettings) -> None:
+def _attach_agent_data(settings: CoordinatorSettings | AgentSettings, systemd: Systemd) -> None:
     """Raise HostNotReady if the agent's data is on a missing disk. The host would otherwise get a new identity."""
-    if isinstance(settings, AgentSettings):
-        attach_data(load_record(settings.data_dir))
+    if not isinstance(settings, AgentSettings):
+        return
+    location = load_record(settings.data_dir)
+    if location.is_copying and systemd.is_available and systemd.read_state(unit_name(AGENT)).is_running:
+        raise Conflict(
+            f"cannot install the agent while it is copying its data to {location.target}",
+            hint="wait until `cloudless node move-data` has finished, and try again",
+        )
+    attach_data(location)
 
 
 def _is_bootstrapping(settings: CoordinatorSettings | AgentSettings) -> bool:

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cloudless.adapters.data_location.record import RECORD_FILE, STORE, STORE_ID, DataLocation, parse_record
 from cloudless.adapters.pki.certificate import pin_of, read_certificates, read_identity
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
 from cloudless.cli.machines.remote_host import Machine
@@ -33,7 +34,12 @@ from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.settings import AGENT_DATA_DIR, COORDINATOR_DATA_DIR
 
+_CERTIFICATE_LINES = "/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p"
 _DEFAULT_DATA_DIRS = {COORDINATOR: COORDINATOR_DATA_DIR, AGENT: AGENT_DATA_DIR}
+
+
+class DataDiskMissing(Conflict):
+    """The disk to which a host's data has moved is not mounted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -169,6 +175,8 @@ class ClusterHosts:
                 reason = f"it runs the {role} {found[role]}" if role in found else f"it has no {role} service"
             else:
                 reason = self._check_certificate(machine, role, name)
+            if reason and role == AGENT and found.get(role) == name:
+                _require_data_disk(machine, host.name)
             if reason:
                 raise Conflict(
                     f"the machine at {machine.ssh.target} is not host {host.name} of this cluster: {reason}",
@@ -218,6 +226,16 @@ def read_setting(machine: Machine, role: str, name: str) -> str:
         raise Conflict(f"cannot read {path} on {machine.ssh.target}: {error}") from error
 
 
+def read_location(machine: Machine) -> DataLocation:
+    """Return where `node move-data` has put the data of a remote host's agent."""
+    script = f"if [ -e {RECORD_FILE} ]; then cat {RECORD_FILE}; else echo '{{}}'; fi"
+    output = machine.run_script(script, f"read {RECORD_FILE}")
+    try:  # The output may start with a login banner.
+        return parse_record(output.strip().rpartition("\n")[2])
+    except ValueError as error:
+        raise Conflict(f"cannot read {RECORD_FILE} on {machine.ssh.target}: {error}") from error
+
+
 def read_cluster_id(machine: Machine, role: str) -> str:
     """Return the ID of the cluster that has enrolled a service, or "" if the service has no certificate."""
     pem, path = _read_certificate_file(machine, role)
@@ -226,8 +244,24 @@ def read_cluster_id(machine: Machine, role: str) -> str:
 
 def _read_certificate_file(machine: Machine, role: str) -> tuple[str, str]:
     """Return the certificates and their path. The file also contains the private key, which must stay on the host."""
-    path = f"{read_directories(machine, role)[1]}/identity.pem"
-    return _read_lines(machine, path, "/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p"), path
+    data_dir, identity_dir = read_directories(machine, role)
+    path = Path(identity_dir, "identity.pem")
+    pem = _read_lines(machine, str(path), _CERTIFICATE_LINES)
+    if "CERTIFICATE" not in pem and role == AGENT and path.is_relative_to(data_dir):
+        location = read_location(machine)
+        if location.disk:  # Only a starting agent mounts its moved data at the data directory.
+            path = location.content_dir / path.relative_to(data_dir)
+            pem = _read_lines(machine, str(path), _CERTIFICATE_LINES)
+    return pem, str(path)
+
+
+def _require_data_disk(machine: Machine, name: str) -> None:
+    location = read_location(machine)
+    if location.disk and location.store_id not in _read_lines(machine, f"{location.disk}/{STORE}/{STORE_ID}", "p"):
+        raise DataDiskMissing(
+            f"cannot verify host {name}, because the disk with its data in {location.disk} is not mounted",
+            hint="mount that disk, and try again",
+        )
 
 
 def _read_lines(machine: Machine, path: str, selector: str) -> str:

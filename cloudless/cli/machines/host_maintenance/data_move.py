@@ -7,23 +7,27 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Callable
-from pathlib import PurePosixPath
+from collections.abc import Callable, Collection
+from pathlib import Path, PurePosixPath
 
-from cloudless.adapters.data_location.record import RECORD_FILE, REQUESTED, STORE, DataLocation, parse_record
-from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, list_hosts
+from cloudless.adapters.data_location.record import DUE_FILE, REQUESTED, STORE
+from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, list_hosts, read_location
 from cloudless.cli.machines.host_maintenance.host_boot import RECONNECT_INTERVAL_S, find_record, read_boot
 from cloudless.cli.machines.host_maintenance.plan import HostPlan
 from cloudless.cli.machines.host_maintenance.rolling_reboot import RollingReboot
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.client.operations.cluster.status import get_status
+from cloudless.client.operations.host_maintenance.reboot import is_marked, predict_effects
 from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
+from cloudless.core.text.qualified_names import qualified
 from cloudless.core.unit_formatting import size
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, Unavailable
+from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
 
 COPY_TIMEOUT_S = 48 * 3600.0
 _CHECK_CLUSTER = "run `cloudless status` to check the cluster."
@@ -51,8 +55,7 @@ class DataMove:
         is_moved = location.disk == self._target
         if is_moved and not self._is_reboot_unfinished():
             return HostPlan(self._host.name, [f"Change nothing, because the data is already in {self._target}"])
-        is_copying = location.phase not in ("", REQUESTED)
-        steps = [] if is_moved or is_copying else self._plan_copy()
+        steps = [] if is_moved or location.is_copying else self._plan_copy()
         self._reboot = RollingReboot(self._client, self._hosts, self._timeout_s, self)
         (plan,) = self._reboot.plan([self._host])
         return HostPlan(plan.name, [*plan.steps, *steps], plan.warnings)
@@ -76,13 +79,13 @@ class DataMove:
         )
         return f"stores its data in {self._target}", deletion if location.old_copy else _CHECK_CLUSTER
 
-    def request(self, machine: Machine) -> None:
-        if read_location(machine).disk != self._target:
-            _run_step(machine, "--request", self._target)
-            self._was_requested = True
-
-    def cancel(self, machine: Machine) -> None:
-        _run_step(machine, "--cancel")
+    def request(self, machine: Machine) -> list[Path]:
+        if read_location(machine).disk == self._target:
+            return []
+        self._require_no_failover(leaving=())
+        _run_step(machine, "--request", self._target)
+        self._was_requested = True
+        return [DUE_FILE]
 
     def wait(self, machine: Machine, keep_silent: Callable[[], None]) -> None:
         def poll(is_done: Callable[[str], bool]) -> tuple[bool, None, str]:
@@ -103,11 +106,25 @@ class DataMove:
         wait_for(lambda: poll(lambda phase: not phase), COPY_TIMEOUT_S, f"copied: the data of host {machine.id}")
 
     def _is_reboot_unfinished(self) -> bool:
-        record = find_record(self._machine)
+        record = find_record(self._machine, expires=not is_marked(self._host.node))
         return record is not None and record.selection == [self._host.name] and record.boot != read_boot(self._machine)
+
+    def _require_no_failover(self, leaving: Collection[str]) -> None:
+        """Reject a volume that stays on the node, and whose standby would be promoted while the agent is copying."""
+        for volume in list_volumes(self._client):
+            name = qualified(volume.namespace, volume.name)
+            can_fail_over = volume.protection.failover == FAILOVER_MODE_AUTO and volume.standby.node_id
+            if can_fail_over and volume.node_id == self._host.name and name not in leaving:
+                raise Conflict(
+                    f"volume {name} cannot leave node {self._host.name}, so it could fail over during the copy",
+                    hint=f"`cloudless node drain {self._host.name} --dry-run` shows why. Remove the cause, or run "
+                    f"`cloudless volume protect {name} --failover manual` until the data has moved",
+                )
 
     def _plan_copy(self) -> list[str]:
         result = json.loads(_run_step(self._machine, "--check", self._target))
+        leaving = predict_effects(self._client, self._host.name).volumes
+        self._require_no_failover([qualified(volume.namespace, volume.name) for volume in leaving])
         return [
             f"After the boot, copy {size(result['size_bytes'])} from {result['data_dir']} to "
             f"{PurePosixPath(self._target, STORE)} ({size(result['free_bytes'])} free), and verify the copy",
@@ -135,24 +152,15 @@ class OldCopyDeletion:
         old_copy, current = self._location.old_copy, self._location.content_dir
         if not old_copy:
             return HostPlan(self._name, ["Change nothing, because no move has left an old copy"])
-        is_present = self._machine.ssh.run(self._machine.as_root(["test", "-e", old_copy])).code == 0
-        if not is_present:
-            warning = "if its disk is only unmounted, the data remains there"
-            return HostPlan(self._name, [f"Stop tracking the old copy in {old_copy}, which does not exist"], [warning])
+        if not json.loads(_run_step(self._machine))["has_old_copy"]:
+            step = f"Delete nothing, and stop tracking the old copy, which is no longer in {old_copy}"
+            return HostPlan(self._name, [step], ["if its disk is only unmounted, the data remains there"])
         return HostPlan(self._name, [f"Permanently delete {old_copy}, and keep the current data in {current}"])
 
     def run(self) -> tuple[str, str]:
         if self._location.old_copy:
             _run_step(self._machine, "--delete-old")
         return "has no old copy of its data", _CHECK_CLUSTER
-
-
-def read_location(machine: Machine) -> DataLocation:
-    script = f"if [ -e {RECORD_FILE} ]; then cat {RECORD_FILE}; else echo '{{}}'; fi"
-    try:
-        return parse_record(_last_line(machine.run_script(script, f"read {RECORD_FILE}")))
-    except ValueError as error:
-        raise Conflict(f"cannot read {RECORD_FILE} on {machine.ssh.target}: {error}") from error
 
 
 def _run_step(machine: Machine, *arguments: str) -> str:

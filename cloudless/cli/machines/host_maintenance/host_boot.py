@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import shlex
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
+from pathlib import Path
 
 from cloudless.adapters.host.shutdown_detection import PLANNED_REBOOT_FILE
 from cloudless.cli.machines.remote_host import Machine
@@ -38,8 +40,9 @@ def read_boot(machine: Machine) -> str:
     return machine.run_script(_PRINT_BOOT, "read the boot ID").strip().rpartition("\n")[2]
 
 
-def find_record(machine: Machine) -> RebootRecord | None:
-    script = f"[ ! -e {RECORD_FILE} ] || find {RECORD_FILE} -mmin -{RECORD_LIFETIME_MINUTES} -exec cat {{}} +"
+def find_record(machine: Machine, *, expires: bool = True) -> RebootRecord | None:
+    age_filter = f"-mmin -{RECORD_LIFETIME_MINUTES}" if expires else ""
+    script = f"[ ! -e {RECORD_FILE} ] || find {RECORD_FILE} {age_filter} -exec cat {{}} +"
     text = machine.run_script(script, f"read {RECORD_FILE}")
     try:
         return RebootRecord(**json.loads(text.strip().rpartition("\n")[2]))
@@ -60,9 +63,13 @@ def is_shutting_down(machine: Machine) -> bool:
     return "stopping" in machine.run_script("systemctl is-system-running || true", "query systemd").split()
 
 
-def request_reboot(machine: Machine) -> None:
-    """Start an orderly reboot. Raises Unavailable if systemd refuses, for example because of an inhibitor."""
-    script = f"touch {PLANNED_REBOOT_FILE} && systemctl reboot || {{ rm -f {PLANNED_REBOOT_FILE}; exit 1; }}"
+def request_reboot(machine: Machine, marker_files: Sequence[Path] = ()) -> None:
+    """Start an orderly reboot. Raises Unavailable if systemd refuses, for example because of an inhibitor.
+
+    The marker files are created only if the reboot starts, even if this process is killed.
+    """
+    files = shlex.join(map(str, (PLANNED_REBOOT_FILE, *marker_files)))
+    script = f"touch {files} && systemctl reboot || {{ rm -f {files}; exit 1; }}"
     # The shutdown terminates the SSH session, which must not be mistaken for a refusal.
     result = machine.ssh.run(machine.as_root(["sh", "-c", f"trap '' HUP TERM; {script}"]))
     if result.code == 1:

@@ -6,10 +6,9 @@ import shlex
 from collections.abc import Collection, Iterable
 from pathlib import PurePosixPath
 
-from cloudless.adapters.data_location.record import MOVED_MARKER, RECORD_FILE, STORE, STORE_ID, DataLocation
+from cloudless.adapters.data_location.record import DUE_FILE, RECORD_FILE, STORE, STORE_ID, DataLocation
 from cloudless.cli.install.service_paths import AGENT, Layout
-from cloudless.cli.machines.cluster_hosts import read_directories
-from cloudless.cli.machines.host_maintenance.data_move import read_location
+from cloudless.cli.machines.cluster_hosts import read_directories, read_location
 from cloudless.cli.machines.install_bundle import PROGRAM, PROGRAMS_DIR
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.errors import Conflict
@@ -84,22 +83,38 @@ def delete_data(machine: Machine, roles: Collection[str], directories: list[str]
     """Delete the data and the settings of uninstalled services. The script finishes even if the connection breaks."""
     require_deletable(directories)
     files = [str(path) for role in roles for path in (_LAYOUT.settings_file(role), _LAYOUT.build_file(role))]
-    moved = _build_moved_data_deletion(read_location(machine)) if AGENT in roles else ""
-    script = f"set -- {shlex.join(directories)}{_DELETE_DIRECTORIES}{moved}rm -f {shlex.join(files)}"
-    machine.run_script(script, "delete the data")
+    location = read_location(machine) if AGENT in roles else DataLocation()
+    machine.run_script(f"{build_deletion(directories, location)}rm -f {shlex.join(files)}", "delete the data")
 
 
-def _build_moved_data_deletion(location: DataLocation) -> str:
-    """Return the commands that delete what `node move-data` has created, including its old and partial copies."""
-    lines = []
+def build_deletion(directories: list[str], location: DataLocation) -> str:
+    """Return a script that deletes the directories, and all copies that `node move-data` has created."""
+    before, after = [], []
     if location.disk:
-        data_dir = shlex.quote(location.data_dir)
-        lines += [f"! mountpoint -q {data_dir} || umount {data_dir}", f"rm -f {data_dir}/{MOVED_MARKER}"]
-        lines.append(f"rmdir {data_dir} 2>/dev/null || true")
-    for disk, store_id in ((location.disk, location.store_id), (location.target, location.target_id)):
+        data_dir, content_dir = shlex.quote(location.data_dir), shlex.quote(str(location.content_dir))
+        refusal = shlex.quote(f"the disk that contains {location.content_dir} is not mounted; mount it and try again")
+        before += [
+            f"if ! mountpoint -q {data_dir}; then",  # An uninstalled agent has not mounted it since the last boot.
+            f"  {_build_store_test(location.disk, location.store_id)} || {{ echo {refusal} >&2; exit 1; }}",
+            f"  mkdir -p {data_dir}",
+            f"  mount --bind --make-private {content_dir} {data_dir}",
+            "fi",
+        ]
+        after += [f"umount {data_dir}", f"rm -rf --one-file-system {data_dir}"]
+    if location.old_copy and not location.old_disk:
+        after.append(f"rm -rf --one-file-system {shlex.quote(location.old_copy)}")
+    stores = (
+        (location.old_disk, location.old_store_id),
+        (location.target, location.target_id),
+        (location.disk, location.store_id),
+    )
+    for disk, store_id in stores:
         if disk:
-            store = shlex.quote(f"{disk}/{STORE}")
-            lines.append(f"! grep -qsx {shlex.quote(store_id)} {store}/{STORE_ID} || rm -rf {store}")
-    if location.old_copy:
-        lines.append(f"rm -rf {shlex.quote(str(location.old_copy_root))}")
-    return "".join(f"{line}\n" for line in (*lines, f"rm -f {RECORD_FILE}"))
+            after.append(f"! {_build_store_test(disk, store_id)} || rm -rf {shlex.quote(f'{disk}/{STORE}')}")
+    if location.data_dir:
+        after.append(f"rm -f {RECORD_FILE} {DUE_FILE}")
+    return "\n".join((*before, f"set -- {shlex.join(directories)}{_DELETE_DIRECTORIES}", *after, ""))
+
+
+def _build_store_test(disk: str, store_id: str) -> str:
+    return shlex.join(["grep", "-qsx", store_id, f"{disk}/{STORE}/{STORE_ID}"])

@@ -20,7 +20,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
-from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, list_hosts, read_setting
+from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts, DataDiskMissing, list_hosts, read_setting
 from cloudless.cli.machines.host_maintenance import host_cleanup
 from cloudless.cli.machines.host_maintenance import retirement_plan as checks
 from cloudless.cli.machines.host_maintenance.backup_transfer import copy_state_backups, move_backups
@@ -146,7 +146,7 @@ class HostRetirement:
         try:
             self._machine = machine = self._hosts.connect(self._host)
         except (Unavailable, Conflict) as error:
-            if checks.is_running(self._host):
+            if checks.is_running(self._host) or (self._request.delete_data and isinstance(error, DataDiskMissing)):
                 raise
             if self._request.delete_data and (self._host.ids or isinstance(error, Unavailable)):
                 error.hint = "the data of this host cannot be deleted without SSH access; omit --delete-data"

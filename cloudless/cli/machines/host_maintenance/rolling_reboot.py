@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from cloudless.cli.machines.cluster_hosts import ClusterHost, ClusterHosts
@@ -44,9 +45,9 @@ from cloudless.errors import CloudlessError, Conflict, Unavailable
 class BootStep(Protocol):
     """Work that a host does after its boot, before its agent connects."""
 
-    def request(self, machine: Machine) -> None: ...
-
-    def cancel(self, machine: Machine) -> None: ...
+    def request(self, machine: Machine) -> list[Path]:
+        """Prepare the work, and return the marker files that make it due."""
+        ...
 
     def wait(self, machine: Machine, keep_silent: Callable[[], None]) -> None: ...
 
@@ -126,7 +127,8 @@ class RollingReboot:
                 machine = wait_for(poll, self._timeout_s, f"reachable: host {host.name}")
         else:
             machine = self._hosts.connect(host)
-        record = host_boot.find_record(machine)
+        # The work of a boot step can take days, and must be finished instead of repeated.
+        record = host_boot.find_record(machine, expires=not (self._step and reboot.is_marked(host.node)))
         if record and record.selection != self._selection and not reboot.is_marked(host.node):
             record = None
         is_requested = record is not None and (
@@ -200,9 +202,6 @@ class RollingReboot:
         try:
             self._evacuate_and_reboot(target)
         except CloudlessError:
-            with suppress(CloudlessError):
-                if self._step:
-                    self._step.cancel(machine)
             with suppress(CloudlessError):  # The original error is more useful.
                 if host.node:
                     reboot.restore_cordon(self._client, host.name)
@@ -220,10 +219,9 @@ class RollingReboot:
         if keeps_quorum and host.member and get_status(self._client).header.leader_id == host.member.name:
             transfer_leadership(self._client)
         target.machine.ssh.open()
-        if self._step:
-            self._step.request(target.machine)
+        marker_files = self._step.request(target.machine) if self._step else []
         report(f"rebooting host {host.name}")
-        host_boot.request_reboot(target.machine)
+        host_boot.request_reboot(target.machine, marker_files)
 
     def _finish_reboot(self, target: _Target, record: RebootRecord) -> None:
         host = target.host

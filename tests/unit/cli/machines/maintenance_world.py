@@ -38,6 +38,7 @@ class Host:
     installed: set = field(default_factory=lambda: set(ROLES))
     reboots: int = 0
     record: str = ""
+    is_record_old: bool = False
     baseline: str = ""
     is_up: bool = True
     has_data: bool = True
@@ -186,7 +187,7 @@ class World:
             "^-s$": self._inspect(name),
             "BEGIN CERTIFICATE": to_pem([host.certificate]),
             "boot_id": str(host.reboots),
-            "-mmin": host.record,
+            f"find {host_boot.RECORD_FILE}": "" if host.is_record_old and "-mmin" in script else host.record,
             f"cat {retirement.BASELINE_FILE}": host.baseline,
             "du -sk|df -Pk": "1 0 0 9999999",
             "sha256sum": "same" if self.copies_correctly else name,

@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 
+from cloudless.adapters.data_location.record import DUE_FILE
 from cloudless.cli.machines.host_maintenance import data_move
 from cloudless.cli.machines.ssh import CommandResult
 from tests.unit.cli.machines.maintenance_world import World
@@ -20,9 +21,13 @@ class DiskWorld(World):
         super().__init__(monkeypatch)
         monkeypatch.setattr(data_move, "RECONNECT_INTERVAL_S", 0)
         self.location, self.failures, self.rejection, self.level = self.hosts["h1"].data_location, 0, "", "0.14"
+        self.can_move_volumes = True
 
     def _get_status(self, responder):
         return {**super()._get_status(responder), "feature_level": self.level}
+
+    def _list_drain_moves(self, node_id):
+        return super()._list_drain_moves(node_id) if self.can_move_volumes else []
 
     def _run_ssh(self, target, command):
         words = shlex.split(command)
@@ -32,13 +37,13 @@ class DiskWorld(World):
             return super()._run_ssh(target, command)
         if self.rejection:
             return CommandResult(5, "", self.rejection)
-        if "--check" not in words:
-            self.location["phase"] = "requested" if "--request" in words else ""
-            self._change(words[words.index("move-data") + 1])
+        if "--request" in words:
+            self.location["phase"] = "requested"
+            self._change("--request")
         return CommandResult(0, json.dumps({"data_dir": "/data", "size_bytes": 1, "free_bytes": 2}), "")
 
     def _modify_host(self, name, script):
-        if "systemctl reboot" in script and self.location.get("phase"):
+        if "systemctl reboot" in script and str(DUE_FILE) in script:
             result = {"error": "the power failed"} if self.failures else {"disk": "/mnt/data", "old_copy": "/data.old"}
             self.location.update(result, phase="")
             self.failures = max(0, self.failures - 1)
@@ -76,10 +81,50 @@ def test_a_failed_copy_is_an_error_and_returns_the_node_to_service(world):
     assert (world.hosts["h1"].reboots, world.nodes["h1"].spec.cordoned) == (1, False)
 
 
-def test_a_refused_reboot_withdraws_the_request(world):
-    world.hosts["h1"].on_reboot = "refuse"
-    assert "Operation inhibited" in world.run(MOVE).stderr
-    assert world.location == {"phase": ""}
+def test_a_volume_that_would_fail_over_during_the_copy_prevents_the_move(world):
+    world.can_move_volumes = False
+    world.add_volume("db", protection={"failover": "FAILOVER_MODE_AUTO"}, standby={"node_id": "h2"})
+    assert "volume shop/db cannot leave node h1" in world.run(MOVE).stderr
+    assert not world.changes
+
+    world.add_volume("db", protection={"failover": "FAILOVER_MODE_MANUAL"}, standby={"node_id": "h2"})
+    assert world.run(MOVE).exit_code == 0
+
+
+def test_a_volume_that_unexpectedly_stays_prevents_the_reboot(world, monkeypatch):
+    world.add_volume("db", protection={"failover": "FAILOVER_MODE_AUTO"}, standby={"node_id": "h2"})
+    monkeypatch.setattr(world, "_change", lambda _: setattr(world, "can_move_volumes", False))
+    assert "volume shop/db cannot leave node h1" in world.run(MOVE).stderr
+    assert (world.hosts["h1"].reboots, world.nodes["h1"].spec.cordoned) == (0, False)
+
+
+def test_a_repetition_after_days_uncordons_the_node_without_another_reboot(world):
+    host = world.hosts["h1"]
+    host.on_reboot = "hang"
+    assert world.run(MOVE).exit_code
+    world.set_power("h1", is_up=True)
+    host.is_record_old = True
+
+    assert world.run(MOVE).exit_code == 0
+    assert (host.reboots, host.record, world.nodes["h1"].spec.cordoned) == (1, "", False)
+
+
+@pytest.mark.parametrize("is_mounted", [True, False])
+def test_a_retired_host_is_recognized_by_its_moved_data(world, monkeypatch, is_mounted):
+    def run_ssh(target, command, run=world._run_ssh):
+        is_on_disk = "sed -En" in command and "/mnt/data/cloudless-data/" in command
+        if "/var/lib/cloudless-agent/identity" in command or (is_on_disk and not is_mounted):
+            return CommandResult(0, "", "")
+        return CommandResult(0, "store-1", "") if is_on_disk and "/id " in command else run(target, command)
+
+    assert world.run("retire h1 -y").exit_code == 0
+    world.location.update(data_dir="/var/lib/cloudless-agent", disk="/mnt/data", store_id="store-1")
+    monkeypatch.setattr(world, "_run_ssh", run_ssh)
+
+    result = world.run("retire h1 --delete-data -y --ssh-target h1=root@192.0.2.1")
+
+    assert (result.exit_code == 0, world.hosts["h1"].has_data) == (is_mounted, not is_mounted), result.output
+    assert is_mounted or "/mnt/data is not mounted" in result.stderr
 
 
 @pytest.mark.extended
