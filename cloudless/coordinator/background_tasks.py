@@ -12,6 +12,7 @@ from typing import Any
 
 from cloudless import __version__
 from cloudless.adapters.address_watch import AddressWatch
+from cloudless.adapters.data_location.attachment import find_start_obstacle
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.backups.volumes.preset_checks import check_presets
 from cloudless.coordinator.api.backups.volumes.restore_downloads import RestoreDownloads
@@ -147,6 +148,7 @@ def _build_self_check(components: Components) -> SelfCheck:
         find_certificate=lambda: components.credentials.validity,
         list_access_problems=lambda: components.port_check.problems + components.dns_check.problems,
         addresses=AddressWatch(components.settings),
+        find_agent_obstacle=find_start_obstacle,
     )
 
 

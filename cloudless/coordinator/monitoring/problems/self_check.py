@@ -1,4 +1,4 @@
-"""Check this coordinator's disk, etcd member, certificate, clock, address and controllers periodically."""
+"""Check this coordinator's disk, etcd member, certificate, clock, address, controllers and local agent."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from cloudless.core.monitoring.problems.coordinator_checks import (
     Measurements,
     check_coordinator,
 )
+from cloudless.errors import HostNotReady
 from cloudless.ports import Clock
 
 CHECK_PERIOD_S = 2.0
@@ -41,6 +42,7 @@ class SelfCheck:
     find_certificate: Callable[[], Validity | None]
     list_access_problems: Callable[[], list[ClusterProblem]] = list
     addresses: AddressWatch | None = None
+    find_agent_obstacle: Callable[[], HostNotReady | None] = lambda: None
     _restart_totals: deque[tuple[float, int]] = field(default_factory=deque)
     _failures: Mapping[str, str] = field(default_factory=dict)
     _failed_at_s: float = 0.0
@@ -57,6 +59,7 @@ class SelfCheck:
             space = DiskSpace(0, 0, 0, 0)
         if self.addresses is not None:
             await asyncio.to_thread(self.addresses.record)
+        obstacle = await asyncio.to_thread(self.find_agent_obstacle)
         member, now_s = self.get_member(), self.clock.monotonic_s()
         measured = Measurements(
             coordinator_id=self.own_id,
@@ -73,6 +76,8 @@ class SelfCheck:
             clock_skew=self.exchange.clocks.describe_skew(now_s),
             address_change=self.addresses.find_change() if self.addresses else None,
             failures=self._list_failures(now_s),
+            agent_obstacle=obstacle.message if obstacle else "",
+            agent_fix=f"On host {self.own_id}, {obstacle.hint}." if obstacle else "",
         )
         self.exchange.publish([*check_coordinator(measured, self.clock.wall_ms()), *self.list_access_problems()])
 

@@ -31,6 +31,7 @@ class Measurements:
     """What a coordinator has measured about itself. A total of 0 means that the value is unknown.
 
     `etcd_restarts` covers `ETCD_RESTARTS_WINDOW_S`. `failures` maps the operations that keep failing to their errors.
+    `agent_obstacle` is the reason why the agent on the same host cannot start, and `agent_fix` is the remedy.
     """
 
     coordinator_id: str
@@ -47,6 +48,8 @@ class Measurements:
     clock_skew: str = ""
     address_change: AddressChange | None = None
     failures: Mapping[str, str] = field(default_factory=dict)
+    agent_obstacle: str = ""
+    agent_fix: str = ""
 
 
 def check_coordinator(measured: Measurements, now_ms: int) -> Iterator[ClusterProblem]:
@@ -58,6 +61,8 @@ def check_coordinator(measured: Measurements, now_ms: int) -> Iterator[ClusterPr
         name = measured.coordinator_id
         message = f"coordinator {name}: {change.message}"
         yield build_problem(ADDRESS_CHANGED, name, message, change.fix, coordinators=[name])
+    if measured.agent_obstacle:
+        yield build_problem("node-offline", measured.coordinator_id, measured.agent_obstacle, measured.agent_fix)
 
 
 def classify_free_space(free_bytes: int, total_bytes: int) -> str:

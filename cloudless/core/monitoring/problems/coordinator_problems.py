@@ -99,9 +99,20 @@ def list_self_reported(
     for problem in observed.self_reported:
         if restricted and problem.kind == "controller-failing":  # The error can name objects of any namespace.
             yield replace(problem, message="a coordinator keeps failing to process some objects")
-        elif problem.kind not in ACCESS_KINDS:
+        elif problem.kind not in (*ACCESS_KINDS, "node-offline"):
             cause = (_CAUSE_BY_KIND.get(problem.kind), problem.subject)
             yield replace(problem, causes=tuple(other.id for other in others if (other.kind, other.subject) == cause))
+
+
+def explain_offline_nodes(observed: Observations, problems: Sequence[ClusterProblem]) -> Iterator[ClusterProblem]:
+    """Add the cause that the coordinator on an offline node's host reports. Such a host must not be replaced."""
+    reports = {problem.id: problem for problem in observed.self_reported if problem.kind == "node-offline"}
+    for problem in problems:
+        if report := reports.get(problem.id):
+            message = f"node {problem.subject} is offline: {report.message}"
+            yield replace(problem, message=message, fix=report.fix, actions=())
+        else:
+            yield problem
 
 
 def find_authority_problems(view: View, now_ms: int) -> Iterator[ClusterProblem]:

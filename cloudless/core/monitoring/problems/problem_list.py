@@ -16,6 +16,7 @@ from cloudless.core.monitoring.problems.closed_port_problems import find_closed_
 from cloudless.core.monitoring.problems.console_problems import find_console_problems
 from cloudless.core.monitoring.problems.coordinator_problems import (
     Observations,
+    explain_offline_nodes,
     find_authority_problems,
     find_coordinator_problems,
     list_self_reported,
@@ -159,6 +160,7 @@ def list_problems(
         for problem in guard.run(find_node_problems, node, contents.get, restricted=restricted)
     ]
     nodes = guard.run(name_disk_consumers, view, nodes, now_ms, may_see) or nodes
+    nodes = guard.run(explain_offline_nodes, observed, nodes) or nodes
     coordinators = [_link_to_host(p, nodes) for p in guard.run(find_coordinator_problems, view, observed, contents.get)]
     host_ids = {cause for problem in coordinators for cause in problem.causes}
     problems = [

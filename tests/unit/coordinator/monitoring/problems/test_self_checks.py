@@ -16,6 +16,7 @@ from cloudless.core.monitoring.doctor import has_trouble
 from cloudless.core.monitoring.doctor.problem_rules import merge_problems
 from cloudless.core.monitoring.problems.coordinator_checks import Measurements, check_coordinator
 from cloudless.core.monitoring.problems.coordinator_problems import Observations, list_self_reported
+from cloudless.errors import HostNotReady
 from cloudless.rpc.v1 import peer_pb2
 from cloudless.rpc.v1.peer_pb2 import PeerBeat
 from tests.unit.coordinator.monitoring.problems.self_checks_fixtures import Clock
@@ -87,6 +88,20 @@ async def test_only_the_coordinator_with_the_wrong_clock_is_reported(coordinator
     assert list(await advance(coordinators, 30)) == ["coordinator-clock-skew/c2"]
     coordinators[1].clock.offset_s = 0
     assert not await advance(coordinators, 20)
+
+
+async def test_the_coordinator_on_the_host_of_an_offline_node_explains_why_its_agent_does_not_start(coordinators):
+    coordinators[0].own_id = "h1"
+    coordinators[0].find_agent_obstacle = lambda: HostNotReady("the disk is not mounted", hint="mount the disk")
+    await advance(coordinators)
+    shop = Shop()
+    shop.observed = replace(shop.observed, self_reported=coordinators[1].exchange.list_problems())
+    assert "node-offline/h1" not in shop.problems()
+
+    shop.cluster.set_reachable("h1", False, shop.now_ms)
+    problem = shop.problems()["node-offline/h1"]
+    assert problem.message == "node h1 is offline: the disk is not mounted"
+    assert (problem.fix, problem.actions) == ("On host h1, mount the disk.", ())
 
 
 async def test_only_recent_crashes_of_etcd_count(coordinators):
