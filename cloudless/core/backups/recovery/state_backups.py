@@ -13,7 +13,12 @@ from cloudless.core.backoff import compute_backoff
 from cloudless.core.backups.recovery.project_changes import has_due_project, list_deferred_namespaces
 from cloudless.core.backups.state.file_names import BackupName
 from cloudless.core.backups.state.retention import RetentionPolicy, plan_prune
-from cloudless.core.backups.volumes.catalog import find_recovery_key, list_repositories, list_volumes_with_data
+from cloudless.core.backups.volumes.catalog import (
+    find_recovery_key,
+    list_repositories,
+    list_targets,
+    list_volumes_with_data,
+)
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import ArtifactVersion, BackupTargetRecord, ClusterRecord, SkippedPeriod, StateBackupStatus
 from cloudless.core.state.cluster_view import View, find_record
@@ -101,6 +106,8 @@ def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
         return False
     if (key := find_recovery_key(view)) is not None and get_saved_at_ms(status) < key.replaced_at_ms <= now_ms:
         return True
+    if any(get_saved_at_ms(status) < target.updated_at_ms <= now_ms for target in list_targets(view)):
+        return True  # A recovery reads the other targets with the addresses and credentials in its state.
     deferred = list_deferred_namespaces(view, now_ms)
     if has_outdated_volumes(view, status) and status.volumes_hash != hash_volumes(view, deferred):
         return True

@@ -16,6 +16,7 @@ from cloudless.coordinator.api.backups.recovery.project_recovery import list_lat
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.backups.volumes.secrets import decrypt_credentials, encrypt_recovery_key, with_credentials
+from cloudless.coordinator.backups.volumes.target_probe import PROBE_PATH
 from cloudless.core import keys
 from cloudless.core.backups.recovery import outcomes, volume_sources
 from cloudless.core.backups.recovery.key_replacement import plan_replacement
@@ -37,7 +38,7 @@ from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.recovery_keys import explain_malformed_key
-from cloudless.errors import BackupError, Conflict, CorruptBackup, RepositoryMissing, WrongKey
+from cloudless.errors import BackupError, Conflict, CorruptBackup, RepositoryMissing, TargetUnreachable, WrongKey
 from cloudless.offline.state_repositories import RecoverySource, find_generations, select_generation
 from cloudless.rpc.v1 import recovery_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -222,12 +223,27 @@ class ClusterRecovery:
 
     async def _refresh_snapshots(self, record: BackupRepository) -> None:
         listed: Sequence[ResticSnapshot] = ()
-        with suppress(RepositoryMissing):
+        try:
             async with self._repositories.open(record) as repository:
                 listed = await repository.list_snapshots(snapshot.id for snapshot in record.snapshots)
+        except RepositoryMissing:
+            await self._require_other_target(record)
         await self._write(partial(self._plan_listing, record, listed))
         if list_streams(record):
             await self._refresh_wal(record)
+
+    async def _require_other_target(self, record: BackupRepository) -> None:
+        """The state may predate a move of another target, so its empty location does not mean that backups are lost."""
+        target = catalog.find_target(self._access.view, record.target)
+        if target is None or target.name == self._cluster.restored_from or not record.snapshots:
+            return
+        if not await self._repositories.open_path(target, PROBE_PATH, generation=0).exists():
+            name = qualified(record.namespace, record.volume)
+            raise TargetUnreachable(
+                f"backup target {target.name} was not found in {target.url}, so it may have moved or be unmounted",
+                hint="if it has moved, recover from its new address instead; or run `cloudless cluster resume`, "
+                f"`cloudless backup target move {target.name} URL --force` and `cloudless backup restore {name}`",
+            )
 
     async def _refresh_wal(self, record: BackupRepository) -> None:
         def plan(view: View) -> Change:

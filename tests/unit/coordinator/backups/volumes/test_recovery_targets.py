@@ -10,7 +10,7 @@ from cloudless.coordinator.api.backups.recovery.cluster_recovery import ClusterR
 from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import list_volumes_with_data
-from cloudless.errors import WrongKey
+from cloudless.errors import TargetUnreachable, WrongKey
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, backup_rig
 
@@ -41,3 +41,18 @@ async def test_another_target_is_ignored_if_it_is_unreadable(tmp_path, restored_
         else:
             with pytest.raises(WrongKey):
                 await recovery._list_repositories(volume)
+
+
+@virtually
+async def test_the_backups_of_another_target_that_has_moved_are_not_reported_as_lost(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.add_target(name="other", url="s3://other/prefix")
+        rig.storage = {location: stored for location, stored in rig.storage.items() if "/other/" in location}
+        await rig.put(keys.CLUSTER, replace(rig.view.cluster, restored_from="other"))
+        await rig.put_volume(node_id="lost_n1")
+        repositories = Repositories(rig.view, rig.service.issuer, SimpleNamespace(open=nullcontext))
+        recovery = ClusterRecovery(SimpleNamespace(access=rig.service.access, backup_repositories=repositories))
+        with pytest.raises(TargetUnreachable, match="may have moved"):
+            await recovery._list_repositories(*list_volumes_with_data(rig.view))
+        assert not rig.repository.snapshots[0].damage
