@@ -56,6 +56,8 @@ class _Uploads:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     started: int = 0
     finished: int = 0
+    saves: set[asyncio.Task[None]] = field(default_factory=set)
+    """Includes the saves that wait for the lock."""
     error: CloudlessError | None = None
     artifacts: asyncio.Task[None] | None = None
     stored_keys: defaultdict[tuple[str, int], set[str]] = field(default_factory=lambda: defaultdict(set))
@@ -106,7 +108,10 @@ class StateBackups:
         if catalog.is_paused(self._replica.machine):
             raise BackupError("backups are paused", hint="run `cloudless cluster resume`")
         target, uploads = catalog.get_target(self._replica.machine, target_name), self._uploads[target_name]
-        await asyncio.shield(self._start(self._share_upload(target, uploads.started)))
+        task = self._start(self._share_upload(target.name, uploads.started))
+        uploads.saves.add(task)
+        task.add_done_callback(uploads.saves.discard)
+        await asyncio.shield(task)
         if uploads.error is not None:  # The details can name other namespaces, so only the problem shows them.
             raise BackupError(
                 f"the cluster state could not be stored in target {target_name}",
@@ -115,7 +120,7 @@ class StateBackups:
 
     def is_busy(self, target_name: str) -> bool:
         uploads = self._uploads[target_name]
-        return uploads.lock.locked() or uploads.is_uploading_artifacts
+        return bool(uploads.saves) or uploads.lock.locked() or uploads.is_uploading_artifacts
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -133,7 +138,7 @@ class StateBackups:
         status, now_ms = schedule.get_status(view, target), self._clock.wall_ms()
         self._start_artifacts(target)
         has_artifacts = uploads.is_uploading_artifacts or schedule.is_uploading_artifacts(status)
-        if uploads.lock.locked():
+        if uploads.lock.locked() or catalog.is_target_paused(view, target.name):
             return
         if schedule.is_backup_due(view, status, now_ms):
             with suppress(BackupError, NotFound):  # the status has the error
@@ -144,7 +149,8 @@ class StateBackups:
                 await self._maintain(target)
         else:
             return
-        if schedule.get_status(view, target) == status and self._is_current(target):
+        is_unrecorded = schedule.get_status(view, target) == status and self._is_current(target)
+        if is_unrecorded and not catalog.is_target_paused(view, target.name):
             await self._clock.sleep(UNRECORDED_DELAY_S)
 
     def _start_artifacts(self, target: BackupTargetRecord) -> None:
@@ -154,10 +160,13 @@ class StateBackups:
         if not uploads.is_uploading_artifacts and schedule.are_artifacts_due(status, self._clock.wall_ms()):
             uploads.artifacts = self._start(self._complete_state(target, status.missing_artifacts))
 
-    async def _share_upload(self, target: BackupTargetRecord, started_before: int) -> None:
-        uploads = self._uploads[target.name]
+    async def _share_upload(self, target_name: str, started_before: int) -> None:
+        uploads = self._uploads[target_name]
         async with uploads.lock:
-            if uploads.finished <= started_before:
+            target = catalog.find_target(self._replica.machine, target_name)  # It may have changed during the wait.
+            if target is None or target.idle_since_ms:
+                uploads.error = BackupError(f"backup target {target_name} was paused or deleted")
+            elif uploads.finished <= started_before:
                 uploads.started += 1
                 uploads.error = await self._upload_state(target)
                 uploads.finished = uploads.started

@@ -54,6 +54,8 @@ class Archiver:
     async def run(self) -> None:
         context, clock = self._context, self._context.dependencies.clock
         due_at_s, has_succeeded, was_in_use = 0.0, True, False
+        # A former leader's upload may still run, even after a pause has begun. The next upload supersedes it.
+        has_predecessor = bool(self._list_received())
         await self._prepare_first_upload()
         while True:
             await clock.sleep(POLL_PERIOD_S)
@@ -63,9 +65,10 @@ class Archiver:
             if clock.monotonic_s() < due_at_s and not (has_succeeded and (has_stopped or self._is_urgent())):
                 continue
             async with self._repositories.lock(streams.to_wal_repository(context.record)):
-                if self._is_paused():  # The node keeps receiving the log, and the upload stays due.
-                    due_at_s = 0.0
+                if self._is_paused() and (self._is_idle() or not has_predecessor):
+                    due_at_s = 0.0  # The node keeps receiving the log, and the upload stays due.
                     continue
+                has_predecessor = False
                 due_at_s = clock.monotonic_s() + UPLOAD_PERIOD_S
                 has_succeeded = await context.attempt("upload_error", self.upload(), code_field="upload_reason_code")
                 if retention.is_pruning_due(context.view, context.record, context.now_ms()) and not self._is_paused():
@@ -117,6 +120,9 @@ class Archiver:
     def _is_paused(self) -> bool:
         """Call this with the repository's lock, from which the leader infers that a paused target is idle."""
         return catalog.is_target_paused(self._context.view, self._context.record.target)
+
+    def _is_idle(self) -> bool:
+        return bool(catalog.get_target(self._context.view, self._context.record.target).idle_since_ms)
 
     def _is_in_use(self) -> bool:
         volume = catalog.find_source_volume(self._context.view, self._context.record)

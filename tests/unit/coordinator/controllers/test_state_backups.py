@@ -92,6 +92,22 @@ async def test_callers_share_only_an_upload_that_started_after_their_call():
 
 
 @virtually
+async def test_a_waiting_save_keeps_the_target_busy_and_never_writes_to_an_idle_target():
+    async with leading() as cluster:
+        backups, uploader = await set_up(cluster)
+        first = asyncio.create_task(backups.save("offsite"))
+        await asyncio.sleep(0)
+        assert backups.is_busy("offsite")
+        await CLOCK.sleep(1)
+        second = asyncio.create_task(backups.save("offsite"))
+        idle = BackupTargetRecord(name="offsite", url="/backups", paused_until_ms=2, idle_since_ms=1)
+        await cluster.put(keys.backup_target("offsite"), idle)
+        _, error = await asyncio.gather(first, second, return_exceptions=True)
+        assert isinstance(error, BackupError)
+        assert uploader.count == 1
+
+
+@virtually
 async def test_a_failure_is_a_problem_until_a_retry_succeeds():
     async with leading() as cluster:
         backups, uploader = await set_up(cluster)

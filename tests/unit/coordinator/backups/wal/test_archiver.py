@@ -70,8 +70,11 @@ async def test_the_log_is_uploaded_once_a_minute_and_as_soon_as_the_database_sto
         assert upload.await_count == 3
 
 
+@pytest.mark.parametrize(("idle_since_ms", "superseding_uploads"), [(1, 0), (0, 1)])
 @virtually
-async def test_a_paused_target_gets_no_upload_until_the_pause_ends(monkeypatch):
+async def test_a_paused_target_gets_only_the_upload_that_supersedes_a_former_leaders(
+    monkeypatch, idle_since_ms, superseding_uploads
+):
     stage = RestoreStage.backed_up()
     context = build_context(stage, is_mounted=True, archived_until_ms=5_000)
     context.dependencies.clock = VirtualClock()
@@ -79,11 +82,12 @@ async def test_a_paused_target_gets_no_upload_until_the_pause_ends(monkeypatch):
     upload, prune = AsyncMock(), AsyncMock()
     monkeypatch.setattr(Archiver, "upload", upload)
     monkeypatch.setattr(Archiver, "prune", prune)
+    monkeypatch.setattr(Archiver, "_list_received", lambda _: [WalStream(id="s")])
     target = BackupTargetRecord(name=context.record.target, url="s3://bucket/prefix")
-    stage.cluster.put(keys.backup_target(target.name), replace(target, paused_until_ms=1))
-    async with running(Archiver(context, Mock()).run()):
+    stage.cluster.put(keys.backup_target(target.name), replace(target, paused_until_ms=1, idle_since_ms=idle_since_ms))
+    async with running(Archiver(context, Mock(is_streaming=False)).run()):
         await asyncio.sleep(201)
-        assert upload.await_count == prune.await_count == 0
+        assert (upload.await_count, prune.await_count) == (superseding_uploads, 0)
         stage.cluster.put(keys.backup_target(target.name), target)
         await asyncio.sleep(2)
-        assert upload.await_count == 1
+        assert upload.await_count == superseding_uploads + 1
