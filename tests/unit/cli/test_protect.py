@@ -225,11 +225,10 @@ def test_another_url_does_not_relocate_an_existing_target(cluster):
 def test_the_check_and_a_new_url_refer_to_the_target_that_has_the_backups(cluster):
     targets = cluster.responses["LIST_BACKUP_TARGETS"].targets
     targets.add(name="unused", url="s3://unused/shop")
-    targets.add(name="shop", url="s3://moved/shop", s3_region="eu-west-1", paused_until_ms=1)
+    targets.add(name="shop", url="s3://moved/shop", s3_region="eu-west-1")
     cluster.responses["LIST_VOLUME_BACKUPS"].repositories[0].repository.target = "shop"
     notes = run(cluster.fake, "protect", "shop", "--check").stderr
     assert "AWS_REGION=eu-west-1 cloudless cluster create --restore s3://moved/shop" in notes
-    assert "target shop is paused" in notes
     assert "cloudless backup target move" in protect(cluster, "--dry-run").stderr
 
 

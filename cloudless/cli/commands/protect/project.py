@@ -85,8 +85,6 @@ def _check(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.cli.output.recovery_command import describe_recovery
     from cloudless.client.operations.backups.volumes.targets import find_project_target
     from cloudless.client.operations.protection.planning import check_protection
-    from cloudless.client.progress import warn
-    from cloudless.core.text.backup_labels import format_backup_time
     from cloudless.errors import Denied
 
     options = current()
@@ -100,9 +98,6 @@ def _check(namespace: str, flags: dict[str, Any]) -> None:
         return
     for line in ("", *describe_recovery(target, None, flags)):
         click.echo(line, err=True)
-    if target.paused_until_ms:
-        until = format_backup_time(target.paused_until_ms)
-        warn(f"target {target.name} is paused until {until}, so a recovery would lose the changes during the pause")
 
 
 def _set_up(namespace: str, flags: dict[str, Any]) -> None:

@@ -15,6 +15,7 @@ from cloudless.core.backups.restores.backup_selection import Backup, explain_ski
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.commands import get_command_workload
 from cloudless.core.backups.volumes.presets import is_dump
+from cloudless.core.backups.volumes.target_pauses import describe_pause
 from cloudless.core.backups.wal.streams import get_archive
 from cloudless.core.model import BackupRepository, BackupTargetRecord, StateBackupStatus, VolumeRecord
 from cloudless.core.reason_codes import ReasonCode
@@ -80,6 +81,8 @@ def _assess_target(view: View, target: BackupTargetRecord, volumes: Sequence[Vol
     )
     if doubt := _find_doubt(view, status):
         result.notes.append(doubt)
+    if target.paused_until_ms:
+        result.notes.append(f"the target {describe_pause(target)}")
     if not saved_at_ms:
         if catalog.is_paused(view):  # A recovery discards the records of earlier uploads.
             result.recoverable = UNKNOWN

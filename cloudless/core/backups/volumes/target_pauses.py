@@ -18,7 +18,7 @@ from cloudless.core.model import BackupTargetRecord
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, record_unchanged, require_level
 from cloudless.core.text.backup_labels import format_backup_time
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec
+from cloudless.errors import FieldViolation, InvalidSpec
 
 PAUSE_MAX_S = 6 * 3600
 
@@ -38,11 +38,6 @@ def plan_pause(view: View, name: str, duration_s: float, now_ms: int) -> Change 
 def require_movable(view: View, name: str) -> None:
     require_level(view, "pauses and moves of backup targets", feature_gates.TARGET_MOVES)
     require_not_paused(view, f"pause or move backup target {name}")
-    if (key := catalog.find_recovery_key(view)) is not None and key.phase:
-        raise Conflict(
-            f"cannot pause or move backup target {name} while the recovery key is being replaced",
-            hint="complete the replacement with `cloudless backup key --check FILE`, and wait for the next backups",
-        )
     for repository in catalog.list_target_repositories(view, name):
         require_not_restoring(view, repository)
 
@@ -58,6 +53,11 @@ def plan_pause_updates(view: View, is_idle: Callable[[str], bool], now_ms: int) 
             yield _plan_update(view, replace(target, idle_since_ms=now_ms), f"backup target {target.name} is idle")
 
 
+def describe_pause(target: BackupTargetRecord) -> str:
+    until = format_backup_time(target.paused_until_ms)
+    return f"is paused until {until}, so a recovery would lose the changes during the pause"
+
+
 def clear_pause(target: BackupTargetRecord) -> BackupTargetRecord:
     return replace(target, paused_until_ms=0, idle_since_ms=0)
 
@@ -69,8 +69,6 @@ def _explain_end(view: View, target: BackupTargetRecord, now_ms: int) -> str:
     repositories = catalog.list_target_repositories(view, target.name)
     if any((repository.namespace, repository.id) in restore_sources for repository in repositories):
         return "a restore may need the newest log"
-    if (key := catalog.find_recovery_key(view)) is not None and key.phase:
-        return "the recovery key is being replaced"
     return ""
 
 

@@ -187,6 +187,8 @@ _RECOVERY = (
     ProblemKind("state-backup-damaged", ERROR, "A target contains damaged cluster states, images or folders."),
     ProblemKind("state-backup-check-failed", ERROR,
         "The cluster states, images or folders in a backup target could not be checked, repaired or pruned."),
+    ProblemKind("backup-target-paused", WARNING,
+        "A backup target is paused, and receives no backups or logs. This is notified only after 30 minutes."),
     ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),
     ProblemKind("automation-paused", WARNING,
         "The cluster was restored from a backup target, and `cluster resume` has not been run yet.", True),

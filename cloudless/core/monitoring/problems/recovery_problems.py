@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from cloudless.core.backups.drill_isolation import is_drill
 from cloudless.core.backups.recovery import key_replacement, state_backups
 from cloudless.core.backups.volumes import catalog
+from cloudless.core.backups.volumes.target_pauses import describe_pause
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
-from cloudless.core.monitoring.cluster_problem import ClusterProblem
+from cloudless.core.monitoring.cluster_problem import PLANNED, ClusterProblem
 from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.monitoring.problems.disk_problems import advise_on_failed_backup
 from cloudless.core.state.cluster_view import View
@@ -18,6 +19,7 @@ FIRST_STATE_WITHIN_MS = 5 * 60_000
 STATE_AGE_MAX_MS = 3 * state_backups.INTERVAL_MS
 ARTIFACTS_WITHIN_MS = 30 * 60_000
 REPLACEMENT_WITHIN_MS = 3_600_000
+PAUSE_NOTIFIED_AFTER_MS = 30 * 60_000
 _CHECK_UPLOAD = (
     "Run `cloudless backup status` to see the progress. Check the load of the leader's host and its connection to the "
     "target."
@@ -51,11 +53,24 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
         )
     if not restricted and not catalog.is_paused(view):
         yield from _find_unfinished_replacement(view, now_ms)
+    yield from (_report_pause(target, now_ms) for target in catalog.list_targets(view) if target.paused_until_ms)
     for target in () if restricted else catalog.list_targets(view):
         status = state_backups.get_status(view, target)
         yield from _find_target_problems(view, status)
         if _has_had_time_to_upload(view, now_ms) and not status.error:
             yield from _find_delays(target, status, now_ms)
+
+
+def _report_pause(target: BackupTargetRecord, now_ms: int) -> ClusterProblem:
+    is_long = 0 < target.idle_since_ms <= now_ms - PAUSE_NOTIFIED_AFTER_MS
+    return build_problem(
+        "backup-target-paused",
+        target.name,
+        f"backup target {target.name} {describe_pause(target)}",
+        f"Finish its move with `cloudless backup target move`, or run `cloudless backup target resume {target.name}`.",
+        since_ms=target.idle_since_ms,
+        reason="overdue" if is_long else PLANNED,
+    )
 
 
 def _find_unfinished_replacement(view: View, now_ms: int) -> Iterator[ClusterProblem]:
