@@ -199,7 +199,7 @@ INSPECT_VOLUMES: Method[volume_pb2.InspectVolumesRequest, volume_pb2.InspectVolu
 MOVE_VOLUME: Method[volume_pb2.MoveVolumeRequest, volume_pb2.MoveVolumeResponse] = Method("VolumeService/MoveVolume", "volume")
 CANCEL_VOLUME_MOVE: Method[volume_pb2.CancelVolumeMoveRequest, volume_pb2.CancelVolumeMoveResponse] = Method("VolumeService/CancelVolumeMove", "volume")
 IMPORT_VOLUME: Method[volume_pb2.ImportVolumeRequest, volume_pb2.ImportVolumeResponse] = Method("VolumeService/ImportVolume", "volume")
-SET_BACKUP_TARGET: Method[volume_backup_pb2.SetBackupTargetRequest, volume_backup_pb2.SetBackupTargetResponse] = Method("VolumeBackupService/SetBackupTarget", "volume_backup", attempt_s=180.0)
+SET_BACKUP_TARGET: Method[volume_backup_pb2.SetBackupTargetRequest, volume_backup_pb2.SetBackupTargetResponse] = Method("VolumeBackupService/SetBackupTarget", "volume_backup", attempt_s=3600.0)
 PAUSE_BACKUP_TARGET: Method[volume_backup_pb2.PauseBackupTargetRequest, volume_backup_pb2.PauseBackupTargetResponse] = Method("VolumeBackupService/PauseBackupTarget", "volume_backup")
 MOVE_BACKUP_TARGET: Method[volume_backup_pb2.MoveBackupTargetRequest, volume_backup_pb2.MoveBackupTargetResponse] = Method("VolumeBackupService/MoveBackupTarget", "volume_backup", attempt_s=3600.0)
 LIST_BACKUP_TARGETS: Method[volume_backup_pb2.ListBackupTargetsRequest, volume_backup_pb2.ListBackupTargetsResponse] = Method("VolumeBackupService/ListBackupTargets", "volume_backup")

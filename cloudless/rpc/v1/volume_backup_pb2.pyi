@@ -196,7 +196,7 @@ class MoveBackupTargetRequest(_message.Message):
     TARGET_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
-    """Accept an incomplete copy. The missing backups are lost, and an incomplete log starts over."""
+    """Accept an incomplete copy, an old address that cannot be read, and nodes that cannot read the new address."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -226,7 +226,7 @@ class MoveBackupTargetResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     REPOSITORY_COUNT_FIELD_NUMBER: _builtins.int
     repository_count: _builtins.int
-    """The number of restic repositories that were verified. 0 if the target already had this address."""
+    """The number of restic repositories that were verified."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property

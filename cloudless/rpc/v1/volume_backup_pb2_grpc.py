@@ -135,7 +135,8 @@ class VolumeBackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def MoveBackupTarget(self, request, context):
-        """Verify the copy of a target at a new address, switch to it, and store a cluster state there. Since 0.14.
+        """Verify the copy of a target at a new address, switch to it, and store a cluster state there. Rejected if the
+        address is unchanged or shares its storage with the old one. Since 0.14.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -110,7 +110,11 @@ def resume(name: str) -> None:
 @target_options
 @_append_only_option
 @_check_parts_option
-@click.option("--force", is_flag=True, help="Accept an incomplete copy, and give up the backups that it lacks.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Accept an incomplete copy, an old address that cannot be read, and nodes that cannot read the new one.",
+)
 @rejects_namespace(_CLUSTER_WIDE)
 def move(name: str, url: str, append_only: bool, check_parts: int | None, force: bool, **flags: Any) -> None:
     """Switch target NAME to a copy of its files at URL, and keep all backups.

@@ -25,7 +25,7 @@ from cloudless.core.backups.recovery import key_replacement
 from cloudless.core.backups.recovery import target_layout as layout
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.key_ring import KeyRing
-from cloudless.core.backups.volumes.targets import derive_password
+from cloudless.core.backups.volumes.targets import derive_password, format_address
 from cloudless.core.backups.wal.streams import list_stored_parts
 from cloudless.core.model import BackupRepository, BackupTargetRecord, RecoveryKeyRecord
 from cloudless.core.plan import Change
@@ -69,8 +69,9 @@ class KeyReplacer:
             attempts += 1
             if phase.is_current:
                 await commit_changes(committer, self._replica, [self._plan_result(error)])
-            if phase.is_current:
-                await self._clock.sleep(compute_backoff(attempts, POLL_PERIOD_S, RETRY_DELAY_MAX_S))
+            retry_at_s = self._clock.monotonic_s() + compute_backoff(attempts, POLL_PERIOD_S, RETRY_DELAY_MAX_S)
+            while phase.is_current and self._clock.monotonic_s() < retry_at_s:
+                await self._clock.sleep(POLL_PERIOD_S)
 
     def _plan_result(self, error: str) -> Change:
         view = self._replica.machine
@@ -83,7 +84,10 @@ class KeyReplacer:
 
 @dataclass(slots=True)
 class _Phase:
-    """The work of one phase. `finished` has the names of the targets and the keys of the repository records."""
+    """The work of one phase. `finished` has the names of the targets and the keys of the repository records.
+
+    The phase starts over if a target is added, moved, paused or resumed.
+    """
 
     view: View
     repositories: Repositories
@@ -91,11 +95,16 @@ class _Phase:
     record: RecoveryKeyRecord
     ring: KeyRing
     finished: set[str] = field(default_factory=set)
+    locations: set[tuple[str, bool]] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.locations = self._list_locations()
 
     @property
     def is_current(self) -> bool:
         stored = key_replacement.get_key_record(self.view)
-        return stored.phase == self.record.phase and len(stored.earlier_secrets) == len(self.ring.earlier)
+        is_same_phase = stored.phase == self.record.phase and len(stored.earlier_secrets) == len(self.ring.earlier)
+        return is_same_phase and self._list_locations() == self.locations
 
     async def attempt(self) -> str:
         """Try all unfinished work, and return the first error or ""."""
@@ -115,7 +124,18 @@ class _Phase:
                 first_error = first_error or str(error)
         return first_error
 
+    def _list_locations(self) -> set[tuple[str, bool]]:
+        return {(format_address(target), bool(target.paused_until_ms)) for target in catalog.list_targets(self.view)}
+
+    def _require_unpaused(self, target_name: str) -> None:
+        if catalog.is_target_paused(self.view, target_name):
+            raise Conflict(
+                f"backup target {target_name} is paused",
+                hint=f"move it, or run `cloudless backup target resume {target_name}`",
+            )
+
     async def _update_target(self, target: BackupTargetRecord) -> None:
+        self._require_unpaused(target.name)
         # The state comes first. A recovery with the new key must not continue in the repositories of a leaked key.
         await self.save_state(target.name)
         await self._update_generation(target, self.record.generation)
@@ -143,7 +163,8 @@ class _Phase:
     async def _update_keys(self, repository: Repository, target_name: str, generation: int, agent_path: str) -> None:
         """`agent_path` is the repository's path if agents have a password for it."""
         if not self.is_current:
-            raise Conflict("the recovery key has been replaced again")
+            raise Conflict("the recovery key or a target has changed")
+        self._require_unpaused(target_name)
         if not (replaced_keys := self.ring.list_earlier(generation)) or not await _can_open(repository):
             return
         for password in _list_passwords(self.ring.current, agent_path):

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,7 +25,7 @@ from cloudless.core.backups.volumes.targets import (
     is_directory,
 )
 from cloudless.core.model import BackupTargetRecord
-from cloudless.errors import BackupError, CloudlessError, Conflict, TargetFailed, WrongKey
+from cloudless.errors import BackupError, CloudlessError, Conflict, RepositoryMissing, TargetFailed, WrongKey
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
@@ -33,25 +34,61 @@ NODE_TIMEOUT_S = 45.0
 _CONTENT = b"cloudless wrote this file to test the backup target.\n"
 
 
+@dataclass(slots=True, kw_only=True)
+class ProbeResult:
+    """`node_errors` has a message for each node that cannot read the target.
+
+    `shares_storage` means that the new address is another name for the previous location, or for a part of it.
+    `previous_error` is the reason why the previous address cannot be read.
+    """
+
+    node_errors: dict[str, str]
+    shares_storage: bool = False
+    previous_error: str = ""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TargetProbe:
+    """If the target gets a new address, `open_previous` opens a path at its previous address."""
+
     target: BackupTargetRecord
     credentials: TargetCredentials
     pruning_credentials: TargetCredentials | None
     ring: KeyRing
     agents: BackupAgents
+    open_previous: Callable[[str], Repository] | None = None
 
-    async def run(self, node_ids: Sequence[str], now_ms: int, *, must_exist: bool) -> list[str]:
-        """Return a warning for each node that cannot read the target. Raises if this coordinator cannot use it.
+    async def run(self, node_ids: Sequence[str], now_ms: int, *, must_exist: bool) -> ProbeResult:
+        """Raises if this coordinator cannot use the target.
 
         `must_exist` means that the cluster has backups in this target, so an empty location is a mistake.
         """
         await self._claim(must_exist)
         snapshot_id = await self._write_snapshot(now_ms)
-        warnings = await asyncio.gather(*(self._restore_on(node_id, snapshot_id) for node_id in node_ids))
+        errors = await asyncio.gather(*(self._restore_on(node_id, snapshot_id) for node_id in node_ids))
+        result = ProbeResult(node_errors={node: error for node, error in zip(node_ids, errors, strict=True) if error})
+        if self.open_previous is not None:
+            await self._search_previous(self.open_previous, snapshot_id, result)
         if self.pruning_credentials or not self.target.append_only:
             await self._delete_snapshot(snapshot_id)
-        return list(filter(None, warnings))
+        return result
+
+    async def _search_previous(
+        self, open_previous: Callable[[str], Repository], snapshot_id: str, result: ProbeResult
+    ) -> None:
+        """Look for the test snapshot at the previous address, and in each subdirectory that the new URL could name."""
+        try:
+            result.shares_storage = await _has_snapshot(open_previous(PROBE_PATH), snapshot_id)
+        except RepositoryMissing as error:
+            result.previous_error = error.message
+        except BackupError as error:
+            result.previous_error = error.message
+            return
+        path = PROBE_PATH
+        for name in reversed(self.target.url.split("://")[-1].split("/")[1:]):
+            path = f"{name}/{path}"
+            with suppress(BackupError):
+                result.shares_storage = result.shares_storage or await _has_snapshot(open_previous(path), snapshot_id)
 
     def _open(self, path: str = PROBE_PATH, credentials: TargetCredentials | None = None) -> Repository:
         access = build_access(self.target, credentials or self.credentials, path, self.ring.current)
@@ -109,6 +146,10 @@ class TargetProbe:
                 f"cannot delete a test snapshot from {self.target.url}: {error.message}",
                 hint="provide pruning credentials that can delete data, or declare the target as append-only",
             ) from error
+
+
+async def _has_snapshot(repository: Repository, snapshot_id: str) -> bool:
+    return any(snapshot.id == snapshot_id for snapshot in await repository.list_snapshots([snapshot_id]))
 
 
 def _create_marker(directory: Path, must_exist: bool) -> None:

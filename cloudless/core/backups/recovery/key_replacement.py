@@ -59,6 +59,14 @@ def plan_key_update(view: View, record: RecoveryKeyRecord, reason: str, *events:
     return Change(puts=(PutRecord(keys.RECOVERY_KEY, record), *events), preconditions=guards, reason=reason)
 
 
+def plan_restart(view: View, *, has_outdated_keys: bool) -> Change:
+    """Repeat the replacement after a target has moved, if it is unfinished or the copy predates it."""
+    record = get_key_record(view)
+    if not record.phase and not has_outdated_keys:
+        return Change(preconditions=(record_unchanged(view, keys.RECOVERY_KEY),))
+    return plan_key_update(view, replace(record, phase=ADDING, error=""), "repeat the recovery key's replacement")
+
+
 def plan_next_phase(view: View, now_ms: int) -> Change:
     record = replace(get_key_record(view), error="")
     if record.phase == ADDING:

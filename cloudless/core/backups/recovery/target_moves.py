@@ -4,20 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
 
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.volumes import catalog
-from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.targets import has_same_address
-from cloudless.core.backups.wal.batches import WalBatch, index_uploads, list_batches
-from cloudless.core.backups.wal.retention import exclude_all
-from cloudless.core.backups.wal.segments import shift_segment
+from cloudless.core.backups.wal.damage import exclude_damaged
+from cloudless.core.backups.wal.missing_uploads import infer_missing_uploads
+from cloudless.core.backups.wal.retention import request_log_check
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupRepository, BackupTargetRecord, StateBackupStatus
-from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
@@ -30,20 +27,25 @@ LISTED_FAULTS_MAX = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExpectedRepository:
-    """What the cluster's records say about one restic repository of a target."""
+    """What the cluster's records say about one restic repository of a target. A log has its volume's `record`."""
 
     path: str
     title: str
     generation: int
     snapshot_ids: frozenset[str] = frozenset()
-    streams: tuple[WalStream, ...] = ()
+    record: BackupRepository | None = None
     is_required: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class CopyFault:
+    """`snapshots` includes those with the `missing_ids`. `is_damaged` means that data files are missing too."""
+
     repository: ExpectedRepository
     description: str
+    snapshots: tuple[ResticSnapshot, ...] = ()
+    missing_ids: frozenset[str] = frozenset()
+    is_damaged: bool = False
 
     def __str__(self) -> str:
         return f"{self.repository.path} ({self.repository.title}) {self.description}"
@@ -73,69 +75,92 @@ def list_volume_repositories(view: View, target_name: str) -> Iterator[ExpectedR
                 path=_format_wal_path(record),
                 title=f"the log of volume {name}",
                 generation=record.generation,
-                streams=tuple(stream for stream in list_streams(record) if _get_stored_until_ms(stream)),
+                record=record,
             )
 
 
-def explain_missing(
-    expected: ExpectedRepository, copied: Sequence[ResticSnapshot] | None, original: Sequence[ResticSnapshot] | None
-) -> str:
-    """Return what a copy lacks, or "". A listing is None if its repository is missing or unreachable."""
-    if copied is None:
-        is_recorded = expected.is_required or expected.snapshot_ids or expected.streams
-        return "is missing" if is_recorded or original is not None else ""
-    required_ids = expected.snapshot_ids.union(snapshot.id for snapshot in original or ())
-    if missing := sorted(required_ids.difference(snapshot.id for snapshot in copied)):
-        return f"lacks {len(missing)} of {len(required_ids)} snapshots, such as {missing[0][:SHORT_ID_LENGTH]}"
-    if original is not None:
-        return ""
-    uploads = index_uploads(copied)  # The records do not list the uploads of a log.
-    for stream in expected.streams:
-        if not _covers_stream(list_batches(uploads, stream), stream):
-            return f"lacks a part of the log before {format_backup_time(_get_stored_until_ms(stream))}"
-    return ""
+def list_source_nodes(view: View, target_name: str) -> list[str]:
+    """Return the online nodes whose volumes are backed up to a target."""
+    records = catalog.list_target_repositories(view, target_name)
+    volumes = filter(None, (catalog.find_source_volume(view, record) for record in records))
+    node_ids = {volume.node_id for volume in volumes}
+    return sorted(node.id for node in view.nodes.values() if node.reachable and node.id in node_ids)
 
 
-def _covers_stream(batches: Sequence[WalBatch], stream: WalStream) -> bool:
-    if not batches or batches[-1].stream.archived_until_ms < _get_stored_until_ms(stream):
-        return False
-    size = stream.segment_bytes
-    return not size or all(
-        later.first_segment <= shift_segment(earlier.first_segment, earlier.snapshot.size_bytes // size, size)
-        for earlier, later in pairwise(batches)
+def find_fault(
+    expected: ExpectedRepository,
+    copied: Sequence[ResticSnapshot] | None,
+    original: Sequence[ResticSnapshot] | None,
+    damage: str = "",
+) -> CopyFault | None:
+    """A listing is None if its repository is missing or unreadable. `damage` is the result of the copy's check."""
+    required = original
+    if required is None:
+        required = infer_missing_uploads(expected.record, copied or ()) if expected.record is not None else ()
+    required_ids = expected.snapshot_ids.union(snapshot.id for snapshot in required)
+    missing_ids = required_ids.difference(snapshot.id for snapshot in copied or ())
+    if copied is None and (missing_ids or expected.is_required or original is not None):
+        description = damage or "is missing"
+    elif missing_ids and original is None and expected.record is not None:
+        description = f"lacks a part of the log before {format_backup_time(required[0].time_ms)}"
+    elif missing_ids:
+        example = min(missing_ids)[:SHORT_ID_LENGTH]
+        description = f"lacks {len(missing_ids)} of {len(required_ids)} snapshots, such as {example}"
+    elif not (description := damage):
+        return None
+    missing = (snapshot for snapshot in required if snapshot.id in missing_ids)
+    return CopyFault(expected, description, (*(copied or ()), *missing), missing_ids, bool(damage))
+
+
+def build_refusal(target: BackupTargetRecord, faults: Sequence[CopyFault], risks: Sequence[str]) -> Conflict:
+    """List everything that --force would accept."""
+    reasons, fixes = list(risks), ["fix the access"] if risks else []
+    if faults:
+        reasons.append(f"the copy in {target.url} is incomplete: {_format_faults(faults)}")
+        fixes.append(f"run `cloudless backup target pause {target.name}` and copy the files again")
+    return Conflict(
+        f"backup target {target.name} was not moved: {'; '.join(reasons)}",
+        hint=f"{', '.join(fixes)}, and then repeat this command; if that is impossible, use `cloudless backup target "
+        "move --force`",
     )
 
 
-def _get_stored_until_ms(stream: WalStream) -> int:
-    return min(stream.uploaded_until_ms, stream.archived_until_ms)
-
-
-def build_incomplete_error(target: BackupTargetRecord, faults: Sequence[CopyFault]) -> Conflict:
+def _format_faults(faults: Sequence[CopyFault]) -> str:
     listed = [str(fault) for fault in faults[:LISTED_FAULTS_MAX]]
     if len(faults) > len(listed):
         listed.append(f"{len(faults) - len(listed)} more repositories are incomplete")
-    return Conflict(
-        f"backup target {target.name} was not moved, because the copy in {target.url} is incomplete: "
-        + "; ".join(listed),
-        hint=f"run `cloudless backup target pause {target.name}`, copy the files again, and repeat this command",
-    )
+    return "; ".join(listed)
 
 
 def plan_moved_records(view: View, target: BackupTargetRecord, faults: Collection[CopyFault], now_ms: int) -> Change:
-    """Make a new cluster state due. A log with an accepted fault starts over, because it must not continue a gap."""
+    """Make a new cluster state due, and record the accepted faults."""
     status = get_status(view, catalog.get_target(view, target.name))
     status = replace(status, url=target.url, attempted_at_ms=0, failures=0, error="", artifacts_due_ms=0)
     if faults:
         status = StateBackupStatus(target=target.name, url=target.url, maintenance_due_ms=now_ms)
     puts = [PutRecord(keys.state_backup(target.name), status)]
-    paths = {fault.repository.path for fault in faults}
+    faults_by_path = {fault.repository.path: fault for fault in faults}
     for record in catalog.list_target_repositories(view, target.name):
-        updated = exclude_all(record, now_ms) if _format_wal_path(record) in paths else record
-        if catalog.format_repository_path(record) in paths:
+        updated = record
+        if (log_fault := faults_by_path.get(_format_wal_path(record))) is not None:
+            updated = _record_log_fault(view, target, record, log_fault, now_ms)
+        if catalog.format_repository_path(record) in faults_by_path:
             updated = replace(updated, needs_repair=True)
         if updated != record:
             puts.append(PutRecord(catalog.repository_key(record), updated))
     return Change(puts=tuple(puts), preconditions=tuple(record_unchanged(view, put.key) for put in puts))
+
+
+def _record_log_fault(
+    view: View, target: BackupTargetRecord, record: BackupRepository, fault: CopyFault, now_ms: int
+) -> BackupRepository:
+    """Keep the log on both sides of each gap. Only a repair can identify the uploads that have lost data files."""
+    lost_ids = fault.missing_ids
+    if fault.is_damaged and target.append_only and not target.has_pruning_credentials:
+        lost_ids = frozenset(snapshot.id for snapshot in fault.snapshots)
+    elif fault.is_damaged:
+        record = request_log_check(record)
+    return exclude_damaged(record, view, fault.snapshots, lost_ids, now_ms, "the copy of the target was incomplete")
 
 
 def _format_wal_path(record: BackupRepository) -> str:

@@ -84,6 +84,10 @@ def has_same_address(first: BackupTargetRecord, second: BackupTargetRecord) -> b
     return (first.url, first.s3_endpoint.rstrip("/")) == (second.url, second.s3_endpoint.rstrip("/"))
 
 
+def format_address(target: BackupTargetRecord) -> str:
+    return f"{target.url} at {target.s3_endpoint}" if target.s3_endpoint else target.url
+
+
 def overlaps(first: BackupTargetRecord, second: BackupTargetRecord) -> bool:
     shorter, longer = sorted((f"{first.url}/", f"{second.url}/"), key=len)
     return first.s3_endpoint == second.s3_endpoint and longer.startswith(shorter)

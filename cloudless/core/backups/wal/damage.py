@@ -37,6 +37,7 @@ def exclude_damaged(
     snapshots: Sequence[ResticSnapshot],
     damaged_ids: Collection[str],
     now_ms: int,
+    gap: str = "a check found damaged data in the target",
 ) -> BackupRepository:
     """Record the result of a check. A damaged upload that a later upload has replaced has no effect."""
     uploads = _CheckedUploads(index_uploads(snapshots), damaged_ids)
@@ -46,7 +47,6 @@ def exclude_damaged(
     parts = [part for stream in list_streams(repository) for part in _split_stream(repository, stream, uploads)]
     if not has_reached(feature_level_of(view), feature_gates.SPLIT_STREAMS):
         parts = [replace(part, damaged_until_ms=0) for part in parts if not part.parent_id]
-    gap = "a check found damaged data in the target"
     return update_archive(repository, streams=tuple(parts[-STREAMS_MAX:]), gap=gap, gap_at_ms=now_ms)
 
 

@@ -28,6 +28,11 @@ def is_pruning_due(view: View, repository: BackupRepository, now_ms: int) -> boo
     return elapsed_ms >= DAY_MS and any(stream.archived_until_ms for stream in archive.streams)
 
 
+def request_log_check(repository: BackupRepository) -> BackupRepository:
+    """Make a pruning due, which starts with a check."""
+    return update_archive(repository, checked_at_ms=0, pruned_at_ms=1, upload_count=PRUNE_AFTER_UPLOADS)
+
+
 def is_being_read(view: View, repository: BackupRepository) -> bool:
     is_restored = (repository.namespace, repository.id) in catalog.list_restore_sources(view)
     return is_restored or bool(repository.verification.phase)

@@ -16,12 +16,13 @@ from cloudless.rpc.v1.common_pb2 import ReadOptions
 
 TARGET_TEST_TIMEOUT_S = 200.0
 MOVE_TIMEOUT_S = 3700.0
+"""Also applies to `set_target`, which verifies all repositories if the address changes."""
 
 
 def set_target(client: Client, name: str, url: str, settings: Mapping[str, Any]) -> pb.SetBackupTargetResponse:
     """Test a target, and add or update it. `settings` contains the other fields of SetBackupTargetRequest."""
     request = pb.SetBackupTargetRequest(name=name, url=url, **settings)
-    response = client.call(rpc.SET_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, TARGET_TEST_TIMEOUT_S))
+    response = client.call(rpc.SET_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, MOVE_TIMEOUT_S))
     for warning in response.warnings:
         warn(warning)
     if request.check_parts and not any(info.check_parts for info in list_targets(client) if info.name == name):

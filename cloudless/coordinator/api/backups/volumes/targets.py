@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import fields, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, fields, replace
 from functools import partial
 from typing import Any
 
@@ -15,16 +15,16 @@ from cloudless.coordinator.api.backups.volumes.recovery_key import (
     require_backup_support,
     with_recovery_key,
 )
-from cloudless.coordinator.api.backups.volumes.target_move import TargetMove, wait_for_state
+from cloudless.coordinator.api.backups.volumes.target_move import TargetMove, wait_until_recoverable
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
+from cloudless.coordinator.api.state_access import WriteDecision, WriteResult, serialize_request
 from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
 from cloudless.coordinator.backups.volumes.secrets import decrypt_key_ring, with_credentials
-from cloudless.coordinator.backups.volumes.target_probe import TargetProbe
+from cloudless.coordinator.backups.volumes.target_probe import ProbeResult, TargetProbe
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.recovery.state_checks import request_deletion
-from cloudless.core.backups.recovery.target_moves import is_move
+from cloudless.core.backups.recovery.target_moves import is_move, list_source_nodes
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.checks import configure_checks
 from cloudless.core.backups.volumes.requests import require_not_paused, require_not_restoring
@@ -32,6 +32,7 @@ from cloudless.core.backups.volumes.target_pauses import clear_pause, plan_pause
 from cloudless.core.backups.volumes.targets import (
     TargetCredentials,
     find_ssh_server,
+    format_address,
     has_same_address,
     is_s3,
     overlaps,
@@ -51,6 +52,14 @@ from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
 TARGETS_MAX = 16
 PROBED_NODES_MAX = 10
+EVENT_LENGTH_MAX = 3_000
+
+
+@dataclass(frozen=True, slots=True)
+class _TestedTarget:
+    record: BackupTargetRecord
+    probe: ProbeResult
+    warnings: Sequence[str]
 
 
 class TargetHandlers:
@@ -62,26 +71,38 @@ class TargetHandlers:
 
     async def SetBackupTarget(self, request: pb.SetBackupTargetRequest, context: Any) -> pb.SetBackupTargetResponse:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
-        target, warnings = await self._prepare(view, request, context)
-        if is_move(view, target):
-            moved = await self._move(target, request, context, force=False)
-            header, warnings = moved.header, [*warnings, *moved.warnings]
+        tested = await self._prepare(view, request, context)
+        if is_move(view, tested.record):
+            move = self._build_move(tested, request)
+            move.check_separation(is_strict=False)
+            async with move.pause():
+                await move.verify(accepts_faults=False, accepts_risks=True)
+                written = await self._store(tested, request, context, move)
         else:
-            header = await self._store(target, request, context)
-        return pb.SetBackupTargetResponse(header=header, recovery_key_pending=is_key_pending(view), warnings=warnings)
+            written = await self._store(tested, request, context)
+        return pb.SetBackupTargetResponse(
+            header=self._access.header(written.revision),
+            recovery_key_pending=is_key_pending(view),
+            warnings=written.answer.get("warnings", tested.warnings),
+        )
 
     async def MoveBackupTarget(self, request: pb.MoveBackupTargetRequest, context: Any) -> pb.MoveBackupTargetResponse:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         settings = request.target
         settings.options.CopyFrom(request.options)
-        catalog.get_target(view, settings.name)
-        require_movable(view, settings.name)
-        target, warnings = await self._prepare(view, settings, context)
-        if has_same_address(catalog.get_target(view, target.name), target):
-            response = pb.MoveBackupTargetResponse(header=await self._store(target, settings, context))
+        existing = catalog.get_target(view, settings.name)
+        if has_same_address(existing, _parse_request(view, settings)[0]):
+            written = await self._replay_move(existing, settings, context)
         else:
-            response = await self._move(target, settings, context, force=request.force)
-        response.warnings.extend([*warnings, *await wait_for_state(self._access, target.name)])
+            require_movable(view, settings.name)
+            tested = await self._prepare(view, settings, context)
+            move = self._build_move(tested, settings)
+            move.check_separation(is_strict=True)
+            async with move.pause():
+                await move.verify(accepts_faults=request.force, accepts_risks=request.force)
+                written = await self._store(tested, settings, context, move)
+        response = pb.MoveBackupTargetResponse(header=self._access.header(written.revision), **written.answer)
+        response.warnings.extend(await wait_until_recoverable(self._access, settings.name))
         return response
 
     async def PauseBackupTarget(
@@ -95,48 +116,49 @@ class TargetHandlers:
         )
         return pb.PauseBackupTargetResponse(header=self._access.header(written.revision))
 
-    async def _prepare(
-        self, view: View, request: pb.SetBackupTargetRequest, context: Any
-    ) -> tuple[BackupTargetRecord, list[str]]:
-        """Test the settings of a request, and return their record and the warnings."""
+    async def _prepare(self, view: View, request: pb.SetBackupTargetRequest, context: Any) -> _TestedTarget:
         target, credentials, pruning = _parse_request(view, request)
         # The key must be durable before a repository is encrypted with it.
         await self._access.write(common_pb2.WriteOptions(), b"", partial(self._decide_key, target), context)
         if (server := find_ssh_server(target.url)) is not None and not target.ssh_known_hosts:
             target = replace(target, ssh_known_hosts=await scan_host_keys(*server))
-        warnings = [*await self._test(target, credentials, pruning), *_list_side_effects(view, target)]
+        probe = await self._test(target, credentials, pruning)
+        warnings = [
+            *probe.node_errors.values(),
+            *_list_credential_warnings(target, credentials, pruning),
+            *_list_side_effects(view, target),
+        ]
         if is_s3(target.url) and has_reached(feature_level_of(view), feature_gates.VERSION_ACCESS):
             tested = [credentials, pruning] if pruning else [credentials]
             target = replace(target, version_access=await probe_version_access(target, tested))
-        return target, warnings
+        return _TestedTarget(target, probe, warnings)
 
-    async def _move(
-        self, target: BackupTargetRecord, request: pb.SetBackupTargetRequest, context: Any, *, force: bool
-    ) -> pb.MoveBackupTargetResponse:
-        original = catalog.get_target(self._access.view, target.name)
-        if overlaps(original, target):
+    def _build_move(self, tested: _TestedTarget, request: pb.SetBackupTargetRequest) -> TargetMove:
+        copy = with_credentials(self._issuer, tested.record, *_parse_all_credentials(request))
+        return TargetMove(self._access, self._context.backup_repositories, copy, tested.probe)
+
+    async def _replay_move(
+        self, target: BackupTargetRecord, request: pb.SetBackupTargetRequest, context: Any
+    ) -> WriteResult:
+        """Return the stored result if this is a retry of the request that has moved the target. Raises Conflict."""
+
+        def refuse(view: View) -> WriteDecision:
             raise Conflict(
-                f"{target.url} overlaps with the current address {original.url}, whose deletion would destroy backups",
-                hint="use another prefix or directory",
+                f"nothing was moved, because backup target {target.name} already uses {format_address(target)}; do "
+                "not delete the files there",
+                hint="check the URL and the endpoint; if you repeated an interrupted move, it has succeeded, and "
+                "`cloudless events` shows its warnings",
             )
-        copy = with_credentials(self._issuer, target, *_parse_all_credentials(request))
-        move = TargetMove(self._access, self._context.backup_repositories, copy)
-        async with move.pause():
-            await move.verify(force=force)
-            header = await self._store(target, request, context, move)
-        if original.append_only and not target.append_only:
-            move.warnings.append("the old address was append-only, but the new address is not declared as append-only")
-        return pb.MoveBackupTargetResponse(
-            header=header, warnings=move.warnings, repository_count=move.repository_count
-        )
+
+        return await self._access.write(request.options, _serialize_without_credentials(request), refuse, context)
 
     async def _store(
-        self,
-        target: BackupTargetRecord,
-        request: pb.SetBackupTargetRequest,
-        context: Any,
-        move: TargetMove | None = None,
-    ) -> common_pb2.ResponseHeader:
+        self, tested: _TestedTarget, request: pb.SetBackupTargetRequest, context: Any, move: TargetMove | None = None
+    ) -> WriteResult:
+        """The result of a move is stored with the request and in the event, because its response may get lost."""
+        target, warnings = tested.record, [*tested.warnings, *(move.warnings if move else ())]
+        answer = {"warnings": warnings, "repository_count": move.repository_count} if move else {}
+
         def decide(view: View) -> WriteDecision:
             _require_acceptable(view, target)
             related = move.plan_switch(view) if move else Change()
@@ -145,16 +167,16 @@ class TargetHandlers:
             record = replace(record, created_at_ms=target.created_at_ms or now_ms, updated_at_ms=now_ms)
             record = with_credentials(self._issuer, record, *_parse_all_credentials(request))
             reason = f"backup target {target.name} {'has moved to' if move else 'is'} {target.url}"
-            event = self._access.event("BackupTargetSet", "cluster", reason)
+            message = "; ".join([reason, *warnings])[:EVENT_LENGTH_MAX] if move else reason
+            event = self._access.event("BackupTargetSet", "cluster", message)
             change = Change(
                 puts=(PutRecord(key, record), event, *related.puts),
                 preconditions=(record_unchanged(view, key), key_rotation_unchanged(view), *related.preconditions),
                 reason=reason,
             )
-            return WriteDecision(change, {})
+            return WriteDecision(change, answer)
 
-        written = await self._access.write(request.options, _serialize_without_credentials(request), decide, context)
-        return self._access.header(written.revision)
+        return await self._access.write(request.options, _serialize_without_credentials(request), decide, context)
 
     def _decide_key(self, target: BackupTargetRecord, view: View) -> WriteDecision:
         _require_acceptable(view, target)
@@ -163,7 +185,7 @@ class TargetHandlers:
 
     async def _test(
         self, target: BackupTargetRecord, credentials: TargetCredentials, pruning: TargetCredentials | None
-    ) -> list[str]:
+    ) -> ProbeResult:
         view = self._access.view
         probe = TargetProbe(
             target=target,
@@ -175,16 +197,14 @@ class TargetHandlers:
         with_volumes = {volume.node_id for volume in catalog.list_volumes_with_data(view)}
         online = [node.id for node in view.nodes.values() if node.reachable and not node.spec.taints]
         node_ids = list(dict.fromkeys((*sorted(with_volumes), *sorted(online))))[:PROBED_NODES_MAX]
+        existing = catalog.find_target(view, target.name)
+        can_move = has_reached(feature_level_of(view), feature_gates.TARGET_MOVES)
+        if can_move and existing is not None and not has_same_address(existing, target):
+            open_previous = partial(self._context.backup_repositories.open_path, existing, generation=0)
+            probe = replace(probe, open_previous=open_previous)
+            node_ids = list(dict.fromkeys((*list_source_nodes(view, target.name), *node_ids)))
         must_exist = any(repository.snapshots for repository in catalog.list_target_repositories(view, target.name))
-        warnings = await probe.run(node_ids, self._access.clock.wall_ms(), must_exist=must_exist)
-        if target.append_only and pruning is None:
-            warnings.append("the target has no pruning credentials, so old backups are never removed from it")
-        if credentials.s3_session_token or (pruning is not None and pruning.s3_session_token):
-            warnings.append(
-                "the credentials include a session token, so the target stops working when the token expires; unset "
-                "AWS_SESSION_TOKEN and PRUNE_AWS_SESSION_TOKEN, and add the target again with a permanent access key"
-            )
-        return warnings
+        return await probe.run(node_ids, self._access.clock.wall_ms(), must_exist=must_exist)
 
     async def ListBackupTargets(
         self, request: pb.ListBackupTargetsRequest, context: Any
@@ -275,6 +295,18 @@ def _parse_request(
     if problems:
         raise InvalidSpec(problems)
     return configure_checks(view, target, request.check_parts), credentials, pruning
+
+
+def _list_credential_warnings(
+    target: BackupTargetRecord, credentials: TargetCredentials, pruning: TargetCredentials | None
+) -> Iterator[str]:
+    if target.append_only and pruning is None:
+        yield "the target has no pruning credentials, so old backups are never removed from it"
+    if credentials.s3_session_token or (pruning is not None and pruning.s3_session_token):
+        yield (
+            "the credentials include a session token, so the target stops working when the token expires; unset "
+            "AWS_SESSION_TOKEN and PRUNE_AWS_SESSION_TOKEN, and add the target again with a permanent access key"
+        )
 
 
 def _list_side_effects(view: View, target: BackupTargetRecord) -> Iterator[str]:

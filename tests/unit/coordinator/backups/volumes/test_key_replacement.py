@@ -1,5 +1,6 @@
 """The replacement of the recovery key never leaves a repository that the admin cannot open."""
 
+import asyncio
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
@@ -22,6 +23,7 @@ from cloudless.errors import BackupError, Conflict, InvalidSpec
 from cloudless.offline.state_repositories import RecoverySource
 from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import APPENDER, DAY_S, backup_rig
+from tests.unit.coordinator.backups.volumes.test_target_moves import copy_files, delete_old_files, move, pause
 from tests.unit.coordinator.leading import CLOCK
 
 NEW, NEWER = (encode_recovery_key(bytes([number]) * KEY_BYTES) for number in (1, 2))
@@ -35,6 +37,7 @@ class Backups:
         self.old = self.repositories.decrypt_keys().current
 
     async def save_state(self, name):
+        self.target = catalog.get_target(self.rig.view, "offsite")
         generation = catalog.get_generation(self.rig.view)
         states = self.repositories.open_states(self.target, generation)
         await states.initialize()
@@ -94,6 +97,38 @@ async def test_the_old_key_works_until_the_admin_has_proved_possession_of_the_ne
         await backups.finish()
         assert (backups.list_opened(backups.old), backups.list_opened(NEW)) == (set(), existing)
         assert len(rig.list_events("RecoveryKeyReplaced")) == len(rig.list_events("RecoveryKeyRetired")) == 1
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_finished", [False, True])
+@virtually
+async def test_a_copy_from_before_the_replacement_gets_the_new_key(tmp_path, is_finished):
+    async with protected(tmp_path) as (rig, backups):
+        await rig.upgrade("0.14")
+        copy_files(rig)
+        await backups.replace_key()
+        await (backups.finish() if is_finished else backups.lead())
+        delete_old_files(rig)
+        async with rig.lead():
+            assert "keep both keys" in (await move(rig, force=True)).warnings[-1]
+        await backups.finish()
+        assert (backups.list_opened(backups.old), backups.list_opened(NEW)) == (set(), set(rig.storage))
+
+
+@pytest.mark.extended
+@virtually
+async def test_a_replacement_waits_for_a_pause_and_continues_right_after_it(tmp_path):
+    async with protected(tmp_path) as (rig, backups):
+        await rig.upgrade("0.14")
+        await backups.replace_key()
+        await pause(rig, 3600)
+        replacing = asyncio.create_task(backups.lead(730))
+        await CLOCK.sleep(700)
+        assert not backups.list_opened(NEW)
+        assert "offsite is paused" in (await rig.call("GetKeyReplacement")).error
+        await pause(rig, 0)
+        await replacing
+        assert backups.list_opened(NEW) == set(rig.storage)
 
 
 @virtually
