@@ -106,7 +106,8 @@ def is_backup_due(view: View, status: StateBackupStatus, now_ms: int) -> bool:
         return False
     if (key := find_recovery_key(view)) is not None and get_saved_at_ms(status) < key.replaced_at_ms <= now_ms:
         return True
-    if any(get_saved_at_ms(status) < target.updated_at_ms <= now_ms for target in list_targets(view)):
+    other_targets = (target for target in list_targets(view) if target.name != status.target)
+    if any(get_saved_at_ms(status) < target.updated_at_ms <= now_ms for target in other_targets):
         return True  # A recovery reads the other targets with the addresses and credentials in its state.
     deferred = list_deferred_namespaces(view, now_ms)
     if has_outdated_volumes(view, status) and status.volumes_hash != hash_volumes(view, deferred):

@@ -180,9 +180,13 @@ async def wait_until_recoverable(access: StateAccess, name: str) -> list[str]:
 def _map_outdated_states(view: View, moved_name: str) -> dict[str, str]:
     """Return the targets whose state predates the move, each with the obstacle to its upload or ""."""
     moved_at_ms = catalog.get_target(view, moved_name).updated_at_ms
-    statuses = ((target, get_status(view, target)) for target in catalog.list_targets(view))
-    return {
-        target.name: "it is paused" if target.paused_until_ms else status.error
-        for target, status in statuses
-        if get_saved_at_ms(status) < moved_at_ms
-    }
+    obstacles = {}
+    for target in catalog.list_targets(view):
+        status = get_status(view, target)
+        if target.name == moved_name:  # The switch has cleared the last attempt.
+            is_outdated = not status.attempted_at_ms or bool(status.error)
+        else:
+            is_outdated = get_saved_at_ms(status) < moved_at_ms
+        if is_outdated:
+            obstacles[target.name] = "it is paused" if target.paused_until_ms else status.error
+    return obstacles
