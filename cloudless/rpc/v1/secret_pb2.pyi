@@ -546,6 +546,7 @@ class SetConfigRequest(_message.Message):
     VALUE_FIELD_NUMBER: _builtins.int
     NO_ROLLOUT_FIELD_NUMBER: _builtins.int
     PENDING_FIELD_NUMBER: _builtins.int
+    IF_ABSENT_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -555,6 +556,8 @@ class SetConfigRequest(_message.Message):
     no_rollout: _builtins.bool
     pending: _builtins.bool
     """As in SetSecretRequest."""
+    if_absent: _builtins.bool
+    """Reject the request if the config already exists. Coordinators before 0.14 do not support this field."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -566,10 +569,11 @@ class SetConfigRequest(_message.Message):
         value: _builtins.bytes = ...,
         no_rollout: _builtins.bool = ...,
         pending: _builtins.bool = ...,
+        if_absent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "pending", b"pending", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["if_absent", b"if_absent", "name", b"name", "namespace", b"namespace", "no_rollout", b"no_rollout", "options", b"options", "pending", b"pending", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -120,8 +120,9 @@ class VersionedValues:
         self._check_value(value)
 
         def decide(view: View) -> WriteDecision:
-            if isinstance(request, SetSecretRequest) and request.if_absent and self._find(view, ref) is not None:
-                raise Conflict(f"cannot create secret {name}, because it already exists in namespace {namespace}")
+            if request.if_absent and self._find(view, ref) is not None:
+                subject = f"{self._kind_name} {name}"
+                raise Conflict(f"cannot create {subject}, because it already exists in namespace {namespace}")
             from_compose = isinstance(request, SetSecretRequest) and request.from_compose and stores_releases(view)
             pending = request.pending and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
             return self.decide_set(view, ref, value, options, from_compose=from_compose, pending=pending)
