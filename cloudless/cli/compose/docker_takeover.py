@@ -87,8 +87,7 @@ class Takeover:
         else:
             self._save_decision()
             if self.replacement is not None:
-                self.replacement.reactivate_volumes()
-                self.replacement.end_hand_back()
+                self.replacement.keep_cluster_data()
             yield
 
     @contextmanager
@@ -117,7 +116,7 @@ class Takeover:
                     [container for container in self.containers if list_shared_mounts(self.deployment, container)]
                 )
                 if self.replacement is not None:
-                    self.replacement.end_hand_back()
+                    self.replacement.allow_services()
                 yield
             except BaseException:
                 with ignore_signals():
@@ -159,7 +158,10 @@ class Takeover:
         """
         created: list[Workload] = []
         problems = []
+        is_removed = False
         try:
+            if self.replacement is not None:
+                self.replacement.store.require_unchanged()  # Otherwise, the services belong to another command.
             created = self._list_created_workloads()
             if serving := [workload.record.name for workload in created if _is_serving(workload)]:
                 return self._finish_without_rollback(serving, stopped)
@@ -167,6 +169,7 @@ class Takeover:
                 delete_workload(self.deployment.client, workload.record.namespace, workload.record.name)
             # The new workloads may hold the ports of the old containers.
             wait_until_removed(self.deployment.client, created, ROLLBACK_TIMEOUT_S)
+            is_removed = True
         except (CloudlessError, OSError) as error:
             problems.append(
                 f"the rollback may not have removed all new services ({error}); run `cloudless compose ps` to "
@@ -183,9 +186,13 @@ class Takeover:
             docker_project.stop(stopped[:1])
         problems += docker_project.start(stopped)
         try:
-            if self.replacement is not None:
+            if self.replacement is None:
+                self._delete_copies(created)
+            elif is_removed:
                 self.replacement.roll_back()
-            self._delete_copies(created)
+                self._delete_copies(created)
+            else:
+                problems.append("the cluster's volumes were not rolled back; the next `up` asks which data to use")
         except CloudlessError as error:
             problems.append(
                 f"the rollback may not have deleted all copied volumes ({error}); run `cloudless volume list -n "
@@ -240,7 +247,7 @@ class Takeover:
 
     def _finalize(self) -> None:
         if self.replacement is not None:
-            self.replacement.report_copies()
+            self.replacement.finish()
         try:
             docker_project.keep_stopped(self.containers)
         except Unavailable as error:

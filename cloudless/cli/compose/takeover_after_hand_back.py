@@ -29,16 +29,30 @@ def choose_local_data(deployment: Deployment, record: HandBackRecord, take_over:
         raise error
     click.echo(error.message, err=True)
     click.echo(f"  {_LOCAL}:   copy the data from this machine, and keep the cluster's data as a copy", err=True)
-    click.echo(f"  {_CLUSTER}:  continue without the changes that were made since the hand-back", err=True)
+    click.echo(f"  {_CLUSTER}:  continue without the changes that were made in Docker Compose", err=True)
     return bool(click.prompt("Data to use", type=click.Choice([_LOCAL, _CLUSTER]), err=True) == _LOCAL)
+
+
+def require_no_partial_folder(deployment: Deployment, record: HandBackRecord) -> None:
+    """Raise Conflict if `up` would push the truncated files of an interrupted hand-back."""
+    folder = deployment.full_conversion.prerequisites.folders.get(record.filling)
+    if folder is not None and not folder.missing and os.path.realpath(deployment.project.directory) == record.directory:
+        raise Conflict(
+            f"cannot deploy {folder.path}, because the unfinished hand-back may have left incomplete files in it",
+            hint="rename it and repeat this command, so that the services keep the cluster's files; or finish the "
+            "hand-back with `cloudless compose down --hand-back`",
+        )
 
 
 def find_handed_back_project(deployment: Deployment, record: HandBackRecord) -> LocalProject:
     """Return the local data, as if the cluster had no volumes. Raises Conflict if it is incomplete or elsewhere."""
-    if not record.is_complete or deployment.deployed.services:
+    if not record.is_complete:
+        raise build_handed_back_error(deployment.namespace, record)
+    if services := ", ".join(deployment.deployed.services):
         raise Conflict(
-            f"the hand-back to {record.location} is unfinished, so the local data may be incomplete",
-            hint="run `cloudless compose down --hand-back` there, or use the cluster's data with --no-take-over",
+            f"cannot replace the cluster's data, because an unfinished takeover has left service {services}",
+            hint="run `cloudless compose down`, which keeps the volumes, and repeat this command; to continue with "
+            "the cluster's data instead, use --no-take-over",
         )
     containers = docker_project.list_containers(deployment.project.name)
     place = docker_storage.inspect_engine().id, os.path.realpath(deployment.project.directory)

@@ -13,7 +13,12 @@ import click
 from cloudless.cli.compose.anonymous_volume_takeover import list_uncopyable_volumes, plan_anonymous_data
 from cloudless.cli.compose.docker_takeover import Takeover
 from cloudless.cli.compose.prompts import ask_in_namespace
-from cloudless.cli.compose.takeover_after_hand_back import add_replacement, choose_local_data, find_handed_back_project
+from cloudless.cli.compose.takeover_after_hand_back import (
+    add_replacement,
+    choose_local_data,
+    find_handed_back_project,
+    require_no_partial_folder,
+)
 from cloudless.cli.options import confirmation
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.stored_record import find_hand_back
@@ -82,7 +87,9 @@ def _decide_after_hand_back(
     deployment: Deployment, record: HandBackRecord, take_over: bool | None, *, assume_yes: bool
 ) -> Takeover:
     if not choose_local_data(deployment, record, take_over):
-        click.echo(f"warning: the project continues without the changes that were made in {record.location}", err=True)
+        require_no_partial_folder(deployment, record)
+        since = "the unfinished takeover" if record.is_imported else "the hand-back"
+        click.echo(f"warning: the project continues without any changes in {record.location} since {since}", err=True)
         replacement = VolumeReplacement(deployment, record)
         return Takeover(deployment=deployment, containers=[], volumes={}, existing_volumes={}, replacement=replacement)
     takeover = add_replacement(_build_takeover(deployment, find_handed_back_project(deployment, record)), record)

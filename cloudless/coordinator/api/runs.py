@@ -8,6 +8,8 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import is_viewer, require_allowed
+from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.identity.privileges import authorize_run_arguments
 from cloudless.core.manifest.redaction.credential_redaction import redact_command
 from cloudless.core.model import TaskState
@@ -27,6 +29,8 @@ class RunHandlers:
         def decide(view: View) -> WriteDecision:
             workload = find_workload(view, request.namespace, request.name)
             record = workload.record
+            if PROJECT_LABEL in record.labels:
+                require_not_handed_back(view, record.namespace)
             if request.args:
                 require_allowed(lambda caller: authorize_run_arguments(view, caller, record))
             number, change = plan_manual_run(view, workload, tuple(request.args), self._access.clock.wall_ms())

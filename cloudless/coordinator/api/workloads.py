@@ -304,7 +304,7 @@ class WorkloadHandlers:
             require_project_pages(view, manifest.namespace, manifest.spec)
             is_image_pull = ONE_OFF_ANNOTATION in manifest.annotations and not manifest.spec.volumes
             if PROJECT_LABEL in manifest.labels and not is_image_pull:
-                require_not_handed_back(view, manifest.namespace)
+                require_not_handed_back(view, manifest.namespace, allows_takeover=True)
         results = [item.result for item in validated]
         updates = [item.change for item in validated if item.change is not None]
         if is_up:
@@ -450,6 +450,8 @@ class WorkloadHandlers:
             if record.spec.schedule and request.replicas > 1:
                 error_message = f"cannot scale workload {record.name} to {request.replicas} because it has a schedule"
                 raise Conflict(error_message, hint="scale it to 0 to suspend the schedule, or to 1 to resume it")
+            if request.replicas and PROJECT_LABEL in record.labels:
+                require_not_handed_back(self._access.view, record.namespace)
             if record.spec.replicas == request.replicas and PENDING_START_ANNOTATION not in record.annotations:
                 return None
             spec = replace(record.spec, replicas=request.replicas)

@@ -31,6 +31,11 @@ class Archives:
                 with create_file(self.locate(volume)) as write:
                     export_volume(deployment.client, deployment.namespace, volume, write)
 
+    def discard(self, volumes: Iterable[str]) -> None:
+        """Delete outdated archives, and the incomplete ones of a killed command."""
+        for path in (*map(self.locate, volumes), *self.directory.glob(".*.partial")):
+            path.unlink(missing_ok=True)
+
     def delete(self) -> None:
         """Also delete the archives that a killed command has left."""
         shutil.rmtree(self._project_directory, ignore_errors=True)

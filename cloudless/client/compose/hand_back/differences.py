@@ -9,17 +9,19 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.plan import HandBackPlan
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.core.compose.convert.local_paths import is_system_path
-from cloudless.core.compose.plan.project_workloads import mounts_volume
+from cloudless.core.compose.plan.project_workloads import mounts_volume, strip_slot
 from cloudless.core.text.folder_names import describe_volume_name
 
 
 def list_uncopied_data(deployment: Deployment, plan: HandBackPlan) -> Iterator[str]:
-    """Yield the data that the deployed services write and that Docker Compose will not find on this machine."""
+    """Yield the data that the project's services have written and that Docker Compose will not find on this machine."""
     services = deployment.deployed.services
+    recorded = deployment.record.volumes | deployment.record.folders
     for name, volume in deployment.volumes.items():
         is_mounted = any(mounts_volume(workload, name) for workload in services.values())
-        if is_mounted and volume.id and not volume.drive and name not in plan.destinations:
-            yield f"volume {describe_volume_name(name)}, which the Compose files do not mount"
+        is_own = is_mounted or strip_slot(name) in recorded
+        if is_own and volume.id and not volume.drive and name not in plan.destinations:
+            yield f"volume {describe_volume_name(name)}, which no enabled service mounts"
     for service, workload in services.items():
         mounts = (mount for mount in workload.record.spec.volumes if not mount.read_only and not mount.network_drive)
         places = [mount.volume_name or mount.host_path for mount in mounts if not mount.driver]

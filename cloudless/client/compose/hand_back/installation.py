@@ -1,25 +1,28 @@
 """Put the downloaded data where Docker Compose expects it.
 
 Each destination is first copied to a new Docker volume, and changes only after that copy is on disk and in the record.
-A repeated command skips the finished destinations. It copies an unfinished one again, because a container may have
-written to it in the meantime.
+A repeated command skips the finished destinations. It copies an unfinished one again only if something else has written
+to it in the meantime.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back import checks, listings
 from cloudless.client.compose.hand_back.archives import Archives
 from cloudless.client.compose.hand_back.local_folder import LocalFolder
 from cloudless.client.compose.hand_back.plan import HandBackPlan, Replica
-from cloudless.client.compose.hand_back.stored_record import save_hand_back
+from cloudless.client.compose.hand_back.stored_record import RecordStore
 from cloudless.client.compose.local_docker import docker_project, docker_storage, tar_entries
 from cloudless.client.compose.local_docker.docker_project import COMPOSE_LABEL, Container
 from cloudless.client.compose.local_docker.docker_storage import Engine
-from cloudless.client.progress import report, report_step
+from cloudless.client.compose.local_docker.tar_entries import TarEntry
+from cloudless.client.progress import report, report_step, warn
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.hand_back.anonymous_data import AnonymousSource, list_anonymous_sources
 from cloudless.core.compose.hand_back.record import HandBackRecord
@@ -28,14 +31,21 @@ EDITS_SHOWN_MAX = 10
 
 
 class Installation:
-    """`record` is updated and stored after each step."""
+    """`plan` has the unfinished steps. `record` is updated and stored after each of them."""
 
     def __init__(
-        self, deployment: Deployment, plan: HandBackPlan, record: HandBackRecord, archives: Archives, engine: Engine
+        self,
+        deployment: Deployment,
+        plan: HandBackPlan,
+        record: HandBackRecord,
+        store: RecordStore,
+        archives: Archives,
+        engine: Engine,
     ) -> None:
         self._deployment = deployment
         self._project = deployment.project
         self._plan = plan
+        self._store = store
         self._archives = archives
         self._engine = engine
         self.record = record
@@ -44,63 +54,100 @@ class Installation:
         """Anonymous volumes come last, because replacing a named volume removes the containers that mount it."""
         docker_project.remove_helpers()
         for claim, name in self._plan.named.items():
-            if name not in self.record.installed:
-                self._install_volume(claim, name)
+            self._install_volume(claim, name)
         for folder in self._plan.folders:
-            if folder.name not in self.record.installed:
-                self._install_folder(folder)
+            self._install_folder(folder)
         directories = {volume: self._list_directories(volume) for volume in self._plan.destinations}
         for replica in self._plan.replicas:
             sources = list_anonymous_sources(
                 replica.workload, replica.spec, replica.slot, replica.declared, directories
             )
-            if replica.label not in self.record.installed:
-                self._install_replica(replica, list(sources))
+            self._install_replica(replica, list(sources))
 
     def _install_volume(self, claim: str, name: str) -> None:
+        archive = self._archives.locate(claim)
         if name in docker_project.list_volume_names():
-            self._keep(name, f"Docker volume {name}", name)
-        containers = docker_project.list_containers(self._project.name)
-        self._remove_containers(container for container in containers if name in container.volumes)
-        with report_step(f"fill Docker volume {name}"):
+            self._keep_new_data(name, name, f"Docker volume {name}", name, tar_entries.read_file(archive))
+        with self._fill(name, f"Docker volume {name}"):
+            containers = docker_project.list_containers(self._project.name)
+            self._remove_containers(container for container in containers if name in container.volumes)
             docker_storage.recreate_volume(name, self._build_labels(name))
-            docker_storage.write_entries(name, tar_entries.read_file(self._archives.locate(claim)))
-            self._finish(name)
+            docker_storage.write_entries(name, tar_entries.read_file(archive))
 
     def _install_folder(self, folder: Folder) -> None:
         local = LocalFolder(folder, self._archives.locate(folder.name), self._engine)
-        history = local.read_history(self._deployment, self._plan.folders)
-        prefix = f"{self._project.name}_{folder.name}"
-        kept_volume = self._keep(str(local.path), folder.path, prefix) if local.path.exists() else ""
-        with report_step(f"fill {folder.path}"):
-            edits = local.install(history, kept_volume)
-            self._finish(folder.name)
-        if edits:
+        history = local.read_history(self._deployment)
+        listing = {}
+        if local.path.exists():
+            prefix = f"{self._project.name}_{folder.name}"
+            copied = self._keep_new_data(folder.name, str(local.path), folder.path, prefix, local.read_archive())
+            listing = listings.read_listing(str(local.path))
+            for path in copied & listing.keys():  # A truncated file must not count as an edit.
+                del listing[path]
+        with self._fill(folder.name, folder.path):
+            merge = local.install(history, listing)
+        if edits := merge.edits:
             more = f" and {len(edits) - EDITS_SHOWN_MAX} more" if len(edits) > EDITS_SHOWN_MAX else ""
             names = ", ".join(repr(path)[1:-1] for path in edits[:EDITS_SHOWN_MAX])
             report(f"note: these files in {folder.path} were not deployed, and stay unchanged: {names}{more}")
+        for path in merge.skipped:
+            export = f"cloudless volume export {self._deployment.namespace}/{folder.name} --file FILE"
+            warn(
+                f"a service has changed {path} in {folder.path}, but the project's own repository is never replaced; "
+                f"to get the cluster's version, run `{export}`"
+            )
 
     def _install_replica(self, replica: Replica, sources: Sequence[AnonymousSource]) -> None:
         if not sources:
-            return
+            return self._finish(replica.label)
         volumes = {source.path: self._build_anonymous_name(replica, source.path) for source in sources}
-        containers = docker_project.list_containers(self._project.name)
-        self._remove_containers(old for old in containers if (old.service, old.slot) == (replica.service, replica.slot))
         existing = docker_project.list_volume_names()
-        for path, name in volumes.items():
-            if name in existing:
-                self._keep(name, f"{path} of {replica.service}", f"{self._project.name}_{replica.service}")
-        with report_step(f"fill {replica.label}"):
+        for source in sources:
+            if (name := volumes[source.path]) in existing:
+                description, prefix = f"{source.path} of {replica.service}", f"{self._project.name}_{replica.service}"
+                self._keep_new_data(replica.label, name, description, prefix, self._read_source(source))
+        with self._fill(replica.label, replica.label):
+            containers = docker_project.list_containers(self._project.name)
+            replaced = (old for old in containers if (old.service, old.slot) == (replica.service, replica.slot))
+            self._remove_containers(replaced, recreated=volumes.values())
             for source in sources:
-                entries = tar_entries.read_file(self._archives.locate(source.volume), source.directory)
                 docker_storage.recreate_volume(volumes[source.path], {"com.docker.volume.anonymous": ""})
-                docker_storage.write_entries(volumes[source.path], entries)
+                docker_storage.write_entries(volumes[source.path], self._read_source(source))
             name = f"{self._project.name}-{replica.service}-{replica.slot + 1}"
             docker_storage.create_placeholder(name, self._project.name, replica.service, replica.slot, volumes)
-            self._finish(replica.label)
 
-    def _keep(self, location: str, description: str, prefix: str) -> str:
-        """Copy a location to a new Docker volume, and return its name. An unrecorded copy is incomplete."""
+    def _read_source(self, source: AnonymousSource) -> Iterator[TarEntry]:
+        return tar_entries.read_file(self._archives.locate(source.volume), source.directory)
+
+    @contextmanager
+    def _fill(self, step: str, description: str) -> Iterator[None]:
+        """A container that has started in the meantime has incomplete data, and its writes are in no kept copy."""
+        checks.require_no_local_user(self._project.name, self._plan)
+        self._save(replace(self.record, filling=step))
+        with report_step(f"fill {description}"):
+            yield
+            checks.require_no_local_user(self._project.name, self._plan)
+            self._finish(step)
+
+    def _keep_new_data(
+        self, step: str, location: str, description: str, prefix: str, archive: Iterable[TarEntry]
+    ) -> set[str]:
+        """Keep a location unless its data is already safe. Return the files that an interrupted attempt has copied."""
+        checks.require_no_local_user(self._project.name, self._plan)
+        if step != self.record.filling:
+            self._keep(step, location, description, prefix)
+            return set()
+        existing = docker_project.list_volume_names()
+        kept = [volume for source, volume in self.record.kept if source == description and volume in existing]
+        local = listings.read_listing(location)
+        copied = set(listings.list_copied(local, archive))
+        unkept = listings.list_unkept(local, kept)
+        if unkept.keys() - copied:
+            self._keep(step, location, description, prefix)
+        return copied & unkept.keys()
+
+    def _keep(self, step: str, location: str, description: str, prefix: str) -> None:
+        """Copy a location to a new Docker volume. An unrecorded copy is incomplete."""
         name = base = f"{prefix}-before-{self.record.id}"
         recorded = {volume for _, volume in self.record.kept}
         attempt = 1
@@ -108,26 +155,27 @@ class Installation:
             attempt += 1
             name = f"{base}-{attempt}"
         with report_step(f"keep the old data of {description}"):
-            docker_storage.recreate_volume(name, {})
-            with docker_storage.read_entries(location) as entries:
-                docker_storage.write_entries(name, entries)
-            self._save(replace(self.record, kept=(*self.record.kept, (description, name))))
-        return name
+            docker_storage.copy_to_volume(location, name)
+            self._save(replace(self.record, kept=(*self.record.kept, (description, name)), filling=step))
 
-    def _remove_containers(self, containers: Iterable[Container]) -> None:
+    def _remove_containers(self, containers: Iterable[Container], recreated: Collection[str] = ()) -> None:
         for container in containers:
-            kept = ((f"{path} of {container.name}", volume) for path, volume in container.anonymous)
+            kept = (
+                (f"{path} of {container.name}", volume)
+                for path, volume in container.anonymous
+                if volume not in recreated
+            )
             self._save(replace(self.record, kept=tuple(dict.fromkeys((*self.record.kept, *kept)))))
             docker_storage.remove_container(container.name)
             report(f"removed the stopped Docker container {container.name}")
 
-    def _finish(self, destination: str) -> None:
-        self._save(replace(self.record, installed=(*self.record.installed, destination)))
+    def _finish(self, step: str) -> None:
+        self._save(replace(self.record, installed=(*self.record.installed, step), filling=""))
 
     def _save(self, record: HandBackRecord) -> None:
         if record != self.record:
             docker_storage.flush()
-            save_hand_back(self._deployment, record)
+            self._store.save(record)
             self.record = record
 
     def _list_directories(self, volume: str) -> set[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import shutil
 import sys
@@ -11,8 +10,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.listings import build_listing
 from cloudless.client.compose.local_docker import docker_storage, tar_entries
-from cloudless.client.compose.local_docker.docker_cli import CHUNK_BYTES
 from cloudless.client.compose.local_docker.docker_storage import Engine
 from cloudless.client.compose.local_docker.tar_entries import TarEntry
 from cloudless.client.operations.artifacts.artifact_inspection import read_index
@@ -25,6 +24,7 @@ from cloudless.core.compose.hand_back.folder_merge import (
     DIRECTORY,
     FileState,
     FolderHistory,
+    FolderMerge,
     Listing,
     describe_link,
     plan_merge,
@@ -44,22 +44,29 @@ class LocalFolder:
         self.path = Path(folder.path).resolve()
         self._directory = self.path.parent if folder.is_file else self.path
 
-    def install(self, history: FolderHistory, kept_volume: str) -> Sequence[str]:
-        """Return the local edits that stay. `kept_volume` is a current copy of the path, or "" if it is missing."""
-        local = self._list_local(kept_volume)
-        merge = plan_merge(local, _build_listing(self._read_archive()), history)
+    def install(self, history: FolderHistory, local: Listing) -> FolderMerge:
+        """`local` lists the current files, without those that an interrupted attempt has copied."""
+        merge = plan_merge(local, build_listing(self.read_archive()), history)
         self._directory.mkdir(parents=True, exist_ok=True)
         opened = set() if self._folder.is_file else self._remove(merge.removals, local)
         docker_storage.write_entries(str(self._directory), self._select_writes(merge.writes, opened, local))
-        return merge.edits
+        return merge
 
-    def read_history(self, deployment: Deployment, others: Iterable[Folder]) -> FolderHistory:
+    def read_history(self, deployment: Deployment) -> FolderHistory:
         root = str(self.path)
+        folders = deployment.full_conversion.prerequisites.folders
+        others = (folder for name, folder in folders.items() if name in deployment.volumes)
         paths = (os.path.realpath(other.path) for other in others)
         nested = [os.path.relpath(path, root) for path in paths if path != root and is_within(path, root)]
-        has_project = is_within(os.path.realpath(deployment.project.directory), root)
+        project = os.path.realpath(deployment.project.directory)
         pushed, pushed_at_ms = self._read_pushed_version(deployment)
-        return FolderHistory(pushed=pushed, pushed_at_ms=pushed_at_ms, has_project=has_project, nested=nested)
+        return FolderHistory(
+            pushed=pushed,
+            pushed_at_ms=pushed_at_ms,
+            imported_at_ms=deployment.volumes[self._folder.name].created_at_ms,
+            project=os.path.relpath(project, root) if is_within(project, root) else "",
+            nested=nested,
+        )
 
     def _read_pushed_version(self, deployment: Deployment) -> tuple[dict[str, str], int]:
         for artifact in list_artifacts(deployment.client, "folder", deployment.namespace):
@@ -74,23 +81,17 @@ class LocalFolder:
             return {names.get(entry.path, entry.path): _describe_entry(entry) for entry in index}, artifact.pushed_at_ms
         return {}, sys.maxsize
 
-    def _read_archive(self) -> Iterator[TarEntry]:
+    def read_archive(self) -> Iterator[TarEntry]:
         if self._folder.is_file:
             return tar_entries.read_file(self._archive, Path(self._folder.path).name, self.path.name)
         return tar_entries.read_file(self._archive)
-
-    def _list_local(self, kept_volume: str) -> Listing:
-        if not kept_volume:
-            return {}
-        with docker_storage.read_entries(kept_volume) as entries:
-            return _build_listing(entries)
 
     def _select_writes(self, writes: frozenset[str], opened: set[str], local: Listing) -> Iterator[TarEntry]:
         """The `opened` directories that remain get their previous owners, unless the archive has them too."""
         for path in sorted(opened - writes):
             if os.path.isdir(self._directory / path):
                 yield _build_directory(path, local[path])
-        for entry in self._read_archive():
+        for entry in self.read_archive():
             if entry.header.name in writes or (entry.header.islnk() and entry.header.linkname in writes):
                 yield entry
 
@@ -115,25 +116,6 @@ class LocalFolder:
                 shutil.rmtree(path)
             else:
                 path.unlink(missing_ok=True)
-
-
-def _build_listing(entries: Iterable[TarEntry]) -> dict[str, FileState]:
-    listing: dict[str, FileState] = {}
-    for entry in entries:
-        header = entry.header
-        content = listing[header.linkname].content if header.islnk() else _describe_content(entry)
-        mode = header.mode & 0o7777
-        listing[header.name] = FileState(content, mode, header.uid, header.gid, int(header.mtime) * 1000)
-    return listing
-
-
-def _describe_content(entry: TarEntry) -> str:
-    if entry.content is None:
-        return DIRECTORY if entry.header.isdir() else describe_link(entry.header.linkname)
-    checksum = hashlib.sha256()
-    while chunk := entry.content.read(CHUNK_BYTES):
-        checksum.update(chunk)
-    return checksum.hexdigest()
 
 
 def _describe_entry(entry: Entry) -> str:

@@ -15,17 +15,19 @@ from cloudless.client.compose.hand_back import checks
 from cloudless.client.compose.hand_back.archives import Archives
 from cloudless.client.compose.hand_back.differences import list_differences, list_uncopied_data
 from cloudless.client.compose.hand_back.installation import Installation
-from cloudless.client.compose.hand_back.plan import plan_hand_back
-from cloudless.client.compose.hand_back.stored_record import delete_hand_back, find_hand_back, save_hand_back
+from cloudless.client.compose.hand_back.plan import HandBackPlan, plan_hand_back
+from cloudless.client.compose.hand_back.resumption import list_changed_volumes, record_sources, reopen_steps
+from cloudless.client.compose.hand_back.stored_record import RecordChanged, RecordStore, find_hand_back
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.local_docker import docker_storage
 from cloudless.client.compose.service_lifecycle import remove_workloads, stop_workloads
 from cloudless.client.compose.service_startup import start_services
 from cloudless.client.progress import report, warn
 from cloudless.core import feature_gates
-from cloudless.core.compose.hand_back.record import HandBackRecord
+from cloudless.core.compose.hand_back.record import HandBackRecord, build_handed_back_error
 from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
 
 _REPEAT = "run `cloudless compose down --hand-back` again"
@@ -39,24 +41,21 @@ def hand_back_project(deployment: Deployment, options: DownOptions) -> list[tupl
             hint="upgrade the cluster, and raise its feature level",
         )
     earlier = find_hand_back(deployment)
-    if earlier is not None and earlier.is_complete and not deployment.deployed.services:
-        report(f"project {deployment.project.name} has already been handed back to {earlier.location}")
-        _report_kept_data(earlier)
-        return []
-    # If a service has been scaled up since the interruption, the downloaded data is outdated.
-    is_resumed = earlier is not None and not earlier.is_complete and _is_stopped(deployment.deployed)
-    return _HandBack(deployment, options, earlier if is_resumed else None).run()
+    if earlier is not None and _has_unfinished_takeover(deployment, earlier):
+        raise build_handed_back_error(deployment.namespace, earlier)
+    return _HandBack(deployment, options, earlier).run()
 
 
 class _HandBack:
-    def __init__(self, deployment: Deployment, options: DownOptions, unfinished: HandBackRecord | None) -> None:
+    def __init__(self, deployment: Deployment, options: DownOptions, earlier: HandBackRecord | None) -> None:
         self._deployment = deployment
         self._options = options
-        self._is_resumed = unfinished is not None
+        self._is_resumed = earlier is not None
+        self._store = RecordStore(deployment, earlier)
         self._engine = docker_storage.inspect_engine()
         self._plan = plan_hand_back(deployment)
         self._directory = os.path.realpath(deployment.project.directory)
-        self._record = unfinished or HandBackRecord(
+        self._record = earlier or HandBackRecord(
             id=time.strftime("%Y%m%d-%H%M%S", time.gmtime()),
             host=socket.gethostname(),
             directory=self._directory,
@@ -64,16 +63,32 @@ class _HandBack:
         )
         self._archives = Archives(deployment.namespace, self._record.id)
 
+    @property
+    def _remaining(self) -> HandBackPlan:
+        return self._plan.omit_steps(self._record.installed)
+
+    @property
+    def _is_destination(self) -> bool:
+        return (self._record.engine_id, self._record.directory) == (self._engine.id, self._directory)
+
     def run(self) -> list[tuple[str, str]]:
         deployment = self._deployment
+        if self._record.is_complete and not (self._is_destination and self._remaining.list_filled()):
+            report(f"project {deployment.project.name} has already been handed back to {self._record.location}")
+            for data in list_uncopied_data(deployment, self._plan):
+                warn(f"the hand-back may not have included {data}")
+            _report_kept_data(self._record)
+            return []
         self._check()
-        for volume, destination in self._plan.destinations.items():
+        for volume, destination in self._remaining.list_filled():
             report(f"volume {volume} {'would be' if self._options.dry_run else 'is'} copied to {destination}")
         self._confirm_uncopied_data()
         differences = list(list_differences(deployment, self._plan))
         if not self._options.dry_run:
             with deployment.hooks.raise_on_interrupt():
-                if not self._is_resumed:
+                if self._is_resumed:
+                    self._resume()
+                else:
                     self._download()
                 self._finish()
         if differences:
@@ -91,7 +106,7 @@ class _HandBack:
                 f"namespace {deployment.namespace} has no services or volumes of project {deployment.project.name}",
                 hint="run `cloudless compose ls` to list the deployed projects",
             )
-        if (self._record.engine_id, self._record.directory) != (self._engine.id, self._directory):
+        if not self._is_destination:
             raise Conflict(f"a hand-back to {self._record.location} is unfinished", hint=f"{_REPEAT} there")
         if (orphans := deployment.deployed.services.keys() - plan.specs.keys()) and not self._options.orphans:
             raise Conflict(
@@ -101,11 +116,11 @@ class _HandBack:
         if deployment.origin_warning:
             warn(deployment.origin_warning)
         checks.require_reachable_data(deployment, plan, self._engine)
-        checks.require_no_local_user(deployment.project.name, plan)
-        if not self._is_resumed:
+        checks.require_no_local_user(deployment.project.name, self._remaining)
+        if not self._is_resumed or self._record.is_complete:  # Otherwise, the earlier attempt uses part of the space.
             if not self._options.dry_run:
                 self._archives.delete()
-            checks.require_space(deployment, plan, self._engine, self._archives.directory)
+            checks.require_space(deployment, self._remaining, self._engine, self._archives.directory)
 
     def _confirm_uncopied_data(self) -> None:
         deployment = self._deployment
@@ -118,7 +133,7 @@ class _HandBack:
         confirmation = Confirmation(
             namespace=deployment.namespace,
             problem=problem,
-            remedy="use the deployed Compose files on the node that has the data, or copy the data yourself afterward",
+            remedy="enable the profiles that use the data, run the command on its node, or copy it yourself",
             question="Continue without this data? The cluster keeps it.",
             details=[f"warning: {problem}"],
             abandons_data=True,
@@ -130,45 +145,61 @@ class _HandBack:
         deployment, options = self._deployment, self._options
         client, deployed = deployment.client, self._read_deployed()
         active = [name for name, workload in deployed.services.items() if _is_active(workload)]
-        may_be_recorded = False
         try:
             remove_workloads(client, deployed.one_offs, options.timeout_s, stop_timeout=options.stop_timeout)
             workloads = list(deployed.services.values())
             stop_workloads(client, workloads, options.timeout_s, stop_timeout=options.stop_timeout)
-            state = self._read_idle_state()
+            self._record = record_sources(self._record, *self._read_idle_state())
             self._archives.download(deployment, self._plan.destinations)
             checks.require_no_local_user(deployment.project.name, self._plan)
-            may_be_recorded = True
-            save_hand_back(deployment, self._record)
-            if self._read_idle_state() != state:
-                raise Conflict("another command changed the project during the hand-back", hint=_REPEAT)
+            self._store.save(self._record)
+            self._require_unchanged_sources()
         except BaseException as error:
             with deployment.hooks.ignore_interrupts():
-                self._roll_back(active, may_be_recorded)
+                self._roll_back(active)
             if isinstance(error, OSError):
                 raise Unavailable(f"cannot store the archives in {self._archives.directory}: {error}") from error
             raise
 
-    def _read_idle_state(self) -> object:
-        """Return a value that changes if a service starts or a volume is replaced. Raises Conflict if one is in use."""
+    def _resume(self) -> None:
+        """Discard what was copied from volumes that have changed since. A complete hand-back only gets new volumes."""
+        deployed, volumes = self._read_idle_state()
+        changed = set() if self._record.is_complete else list_changed_volumes(self._record, deployed, volumes)
+        for volume in sorted(changed & self._plan.destinations.keys()):
+            report(f"volume {volume} may have changed since the interruption, so it is downloaded again")
+        self._archives.discard(changed)
+        record = record_sources(reopen_steps(self._record, self._plan, changed), deployed, volumes)
+        self._record = replace(record, is_complete=False)
+        self._store.save(self._record)
+
+    def _read_idle_state(self) -> tuple[DeployedProject, dict[str, PersistentVolume]]:
+        """Raises Conflict if a service is running or a volume is in use."""
         volumes = list_volumes(self._deployment.client, self._deployment.namespace)
         deployed = self._read_deployed()
-        if volumes.keys() != self._deployment.volumes.keys() or not _is_stopped(deployed):
-            raise Conflict("another command changed the project during the hand-back", hint=_REPEAT)
+        if volumes.keys() != self._deployment.volumes.keys():
+            raise Conflict("another command changed the project's volumes during the hand-back", hint=_REPEAT)
+        if active := ", ".join(name for name, workload in deployed.services.items() if _is_active(workload)):
+            hint = f"run `cloudless compose down`, and {_REPEAT}" if self._is_resumed else _REPEAT
+            raise Conflict(f"another command started service {active} during the hand-back", hint=hint)
         for name in self._plan.destinations:
             if users := volumes[name].task_ids:
                 hint = f"stop the workload of that task, and {_REPEAT}"
                 raise Conflict(f"cannot hand back volume {name}, because task {users[0]} still uses it", hint=hint)
-        generations = {workload.record.uid: workload.record.generation for workload in deployed.workloads}
-        return generations, [volumes[name].id for name in self._plan.destinations]
+        return deployed, volumes
 
-    def _roll_back(self, services: Sequence[str], may_be_recorded: bool) -> None:
+    def _require_unchanged_sources(self) -> None:
+        changed = list_changed_volumes(self._record, *self._read_idle_state())
+        if names := ", ".join(sorted(changed & self._plan.destinations.keys())):
+            raise Conflict(f"another command may have changed volume {names} during the hand-back", hint=_REPEAT)
+
+    def _roll_back(self, services: Sequence[str]) -> None:
         self._archives.delete()
         try:
-            if may_be_recorded:
-                delete_hand_back(self._deployment)
+            self._store.delete()
             if services:
                 start_services(self._deployment.client, self._read_deployed(), services, self._options.timeout_s)
+        except RecordChanged:
+            report("this hand-back was canceled because another one has started: the local data is unchanged")
         except CloudlessError as error:
             warn(
                 f"the hand-back was canceled, but the services may still be stopped ({error.message}); to start them, "
@@ -179,15 +210,20 @@ class _HandBack:
             report(f"the hand-back was canceled: the local data is unchanged{restarted}")
 
     def _finish(self) -> None:
-        deployment = self._deployment
-        installation = Installation(deployment, self._plan, self._record, self._archives, self._engine)
+        deployment, plan = self._deployment, self._remaining
+        installation = Installation(deployment, plan, self._record, self._store, self._archives, self._engine)
         try:
-            self._archives.download(deployment, self._plan.destinations)
+            self._archives.download(deployment, plan.destinations)
             installation.run()
+            self._store.require_unchanged()
+            self._require_unchanged_sources()
             deployed = self._read_deployed()
             workloads = [*deployed.services.values(), *deployed.one_offs]
             remove_services(deployment.client, deployment.namespace, deployment.project.name, workloads, self._options)
-            save_hand_back(deployment, replace(installation.record, is_complete=True))
+            self._store.save(replace(installation.record, is_complete=True))
+        except RecordChanged:
+            warn("the hand-back was abandoned, so do not start Docker Compose: the local data is incomplete")
+            raise
         except BaseException as error:
             warn(
                 f"the hand-back is unfinished, so do not start Docker Compose yet. To finish it, {_REPEAT}. To start "
@@ -204,12 +240,12 @@ class _HandBack:
         return read_deployed_project(self._deployment.client, self._deployment.namespace)
 
 
+def _has_unfinished_takeover(deployment: Deployment, record: HandBackRecord) -> bool:
+    return record.is_complete and bool(deployment.deployed.services or record.is_imported or record.displaced)
+
+
 def _is_active(workload: Workload) -> bool:
     return not is_stopped(workload) or has_pending_start(workload)
-
-
-def _is_stopped(deployed: DeployedProject) -> bool:
-    return not any(map(_is_active, deployed.services.values()))
 
 
 def _report_kept_data(record: HandBackRecord) -> None:

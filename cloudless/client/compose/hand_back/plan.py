@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 
 from cloudless.client.compose.deployed_project import list_tasks
 from cloudless.client.compose.deployment import Deployment
@@ -13,7 +13,7 @@ from cloudless.core.compose.hand_back.anonymous_data import list_own_volumes
 from cloudless.core.manifest.document import parse_manifest
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.tasks.image_volume_paths import normalize_paths
-from cloudless.core.volumes.names import parse_name
+from cloudless.core.volumes.names import build_volume_name, parse_name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +35,8 @@ class Replica:
 class HandBackPlan:
     """The destinations of a project's data. Only volumes that exist in the cluster are included.
 
-    `named` maps claims to Docker volumes. `destinations` describes the destination of every copied volume.
+    `named` maps claims to Docker volumes. `destinations` describes the destination of every copied volume. `steps`
+    maps the name under which the record lists each destination to the volumes that can provide its data.
     """
 
     specs: Mapping[str, WorkloadSpec]
@@ -43,6 +44,27 @@ class HandBackPlan:
     folders: tuple[Folder, ...]
     replicas: tuple[Replica, ...]
     destinations: Mapping[str, str]
+    steps: Mapping[str, Collection[str]]
+
+    def list_filled(self) -> list[tuple[str, str]]:
+        """Return the volumes and destinations, except for those that only provide the data of an anonymous volume."""
+        return [
+            (volume, place)
+            for volume, place in self.destinations.items()
+            if not self.steps.keys().isdisjoint((self.named.get(volume), volume, place))
+        ]
+
+    def omit_steps(self, finished: Collection[str]) -> HandBackPlan:
+        steps = {step: volumes for step, volumes in self.steps.items() if step not in finished}
+        needed = {volume for volumes in steps.values() for volume in volumes}
+        return replace(
+            self,
+            named={claim: name for claim, name in self.named.items() if name in steps},
+            folders=tuple(folder for folder in self.folders if folder.name in steps),
+            replicas=tuple(replica for replica in self.replicas if replica.label in steps),
+            destinations={volume: place for volume, place in self.destinations.items() if volume in needed},
+            steps=steps,
+        )
 
 
 def plan_hand_back(deployment: Deployment) -> HandBackPlan:
@@ -53,6 +75,7 @@ def plan_hand_back(deployment: Deployment) -> HandBackPlan:
     folders = [folder for name, folder in conversion.prerequisites.folders.items() if name in stored]
     destinations = {claim: f"Docker volume {name}" for claim, name in named.items()}
     destinations |= {folder.name: folder.path for folder in folders}
+    steps = {name: {claim} for claim, name in named.items()} | {folder.name: {folder.name} for folder in folders}
     replicas = []
     for service, manifest in manifests.items():
         declared = _list_declared_paths(deployment, manifest.name, manifest.spec.image)
@@ -61,13 +84,19 @@ def plan_hand_back(deployment: Deployment) -> HandBackPlan:
             replica = Replica(service=service, workload=manifest.name, spec=manifest.spec, slot=slot, declared=declared)
             own = stored.intersection(list_own_volumes(manifest.name, manifest.spec, slot))
             destinations |= dict.fromkeys(sorted(own), replica.label)
-            replicas.append(replica)
+            mounted = {
+                build_volume_name(manifest.name, mount, slot) for mount in manifest.spec.volumes if mount.persistent
+            }
+            if sources := own | (mounted & destinations.keys()):
+                steps[replica.label] = sources
+                replicas.append(replica)
     return HandBackPlan(
         specs={service: manifest.spec for service, manifest in manifests.items()},
         named=named,
         folders=tuple(sorted(folders, key=lambda folder: folder.path)),
         replicas=tuple(replicas),
         destinations=destinations,
+        steps=steps,
     )
 
 

@@ -7,56 +7,82 @@ record lists these directories first, so that they can be reactivated even if th
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.archives import Archives
-from cloudless.client.compose.hand_back.stored_record import delete_hand_back, save_hand_back
+from cloudless.client.compose.hand_back.stored_record import RecordStore
 from cloudless.client.compose.service_lifecycle import delete_volume
 from cloudless.client.operations.volumes.volume_lifecycle import adopt_volume, release_volume
-from cloudless.client.progress import report
+from cloudless.client.progress import report, warn
 from cloudless.core.compose.hand_back.record import HandBackRecord
+from cloudless.errors import CloudlessError
 
 
-@dataclass(slots=True)
 class VolumeReplacement:
-    deployment: Deployment
-    record: HandBackRecord
+    """Each method stores the record before it changes a volume, which stops any concurrent command."""
+
+    def __init__(self, deployment: Deployment, record: HandBackRecord) -> None:
+        self._deployment = deployment
+        self._record = record
+        self._has_released = False
+        self.store = RecordStore(deployment, record)
+
+    def keep_cluster_data(self) -> None:
+        """Allow the services to start with the cluster's volumes. An incomplete import is not used."""
+        self._save(self._record)
+        if not self._record.is_imported:
+            self._reactivate_volumes()
+        self._end_hand_back()
 
     def release(self, names: Collection[str]) -> None:
         """Detach the volumes from their data, so that the local data can be imported."""
-        client, namespace = self.deployment.client, self.deployment.namespace
+        client, namespace = self._deployment.client, self._deployment.namespace
         volumes = {name: volume for name, volume in list_volumes(client, namespace).items() if name in names}
-        displaced = {name: volume.id for name, volume in volumes.items() if volume.id} | dict(self.record.displaced)
-        self.record = replace(self.record, displaced=tuple(sorted(displaced.items())))
-        save_hand_back(self.deployment, self.record)
+        displaced = {name: volume.id for name, volume in volumes.items() if volume.id}
+        if not self._record.is_imported:
+            displaced |= dict(self._record.displaced)
+        self._save(replace(self._record, displaced=tuple(sorted(displaced.items())), is_imported=False))
+        self._has_released = True
         for name in volumes:
             release_volume(client, namespace, name)
 
-    def end_hand_back(self) -> None:
-        """Allow the project's services to start."""
-        delete_hand_back(self.deployment)
-        Archives(self.deployment.namespace, self.record.id).delete()
+    def allow_services(self) -> None:
+        self._save(replace(self._record, is_imported=True))
+
+    def finish(self) -> None:
+        """Make the takeover final."""
+        try:
+            self._end_hand_back()
+        except CloudlessError as error:
+            warn(f"cannot record the takeover ({error.message}); run `cloudless compose up --no-take-over` to do so")
+        for name, volume_id in self._record.displaced:
+            command = f"cloudless volume delete {self._deployment.namespace}/{name} --id {volume_id}"
+            report(f"the cluster's previous data of volume {name} is kept as a copy; to delete it, run `{command}`")
 
     def roll_back(self) -> None:
-        """Return to the handed-back state, and delete the imported data."""
-        save_hand_back(self.deployment, self.record)
-        self.reactivate_volumes(deletes_imports=True)
-        save_hand_back(self.deployment, self.record)
+        """Return to the handed-back state, and delete the imported data. The services must have been removed."""
+        if not self._has_released:
+            return
+        self._save(replace(self._record, is_imported=False))
+        self._reactivate_volumes(deletes_imports=True)
+        self._save(replace(self._record, displaced=()))
 
-    def reactivate_volumes(self, *, deletes_imports: bool = False) -> None:
-        client, namespace = self.deployment.client, self.deployment.namespace
+    def _reactivate_volumes(self, *, deletes_imports: bool = False) -> None:
+        client, namespace = self._deployment.client, self._deployment.namespace
         current = list_volumes(client, namespace)
-        for name, volume_id in self.record.displaced:
+        for name, volume_id in self._record.displaced:
             imported = current.get(name)
             if imported is None or imported.id != volume_id:
                 adopt_volume(client, namespace, name, volume_id=volume_id)
                 if deletes_imports and imported is not None and imported.id:
                     delete_volume(client, imported, purge=True)
-        self.record = replace(self.record, displaced=())
 
-    def report_copies(self) -> None:
-        for name, volume_id in self.record.displaced:
-            command = f"cloudless volume delete {self.deployment.namespace}/{name} --id {volume_id}"
-            report(f"the cluster's previous data of volume {name} is kept as a copy; to delete it, run `{command}`")
+    def _end_hand_back(self) -> None:
+        self.store.delete()
+        Archives(self._deployment.namespace, self._record.id).delete()
+
+    def _save(self, record: HandBackRecord) -> None:
+        self.store.save(record)
+        self._record = record

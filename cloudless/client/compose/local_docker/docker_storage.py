@@ -9,12 +9,13 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from cloudless.client.compose.local_docker import docker_cli, docker_project, tar_entries
 from cloudless.client.compose.local_docker.docker_project import COMPOSE_LABEL, EMPTY_ARCHIVE, STOP_TIMEOUT_S
 from cloudless.client.compose.local_docker.tar_entries import TarEntry
+from cloudless.errors import Unavailable
 
 PLACEHOLDER_IMAGE = "cloudless-placeholder"
 
@@ -69,6 +70,18 @@ def recreate_volume(name: str, labels: Mapping[str, str]) -> None:
     if name in docker_project.list_volume_names():
         docker_cli.run("volume", "rm", name, timeout_s=STOP_TIMEOUT_S)
     docker_cli.run("volume", "create", *(f"--label={key}={value}" for key, value in labels.items()), name)
+
+
+def copy_to_volume(location: str, name: str) -> None:
+    """Copy a location to a new volume. An incomplete copy is deleted, because it may have filled the disk."""
+    recreate_volume(name, {})
+    try:
+        with read_entries(location) as entries:
+            write_entries(name, entries)
+    except BaseException:
+        with suppress(Unavailable):
+            docker_cli.run("volume", "rm", name, timeout_s=STOP_TIMEOUT_S)
+        raise
 
 
 def remove_container(name: str) -> None:

@@ -2,7 +2,8 @@
 
 The folder becomes an exact copy, except for local edits that the cluster has not received. A file is a local edit if it
 differs from the pushed version while the volume's file does not. Mixing two versions would corrupt a database, so
-nothing counts as an edit in a directory that has a database, or a file that both sides have changed.
+nothing counts as an edit in a directory that has a database, or a file that both sides have changed. A Git
+repository is likewise taken from one side as a whole.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from cloudless.core.volumes.folder_safeguards import SQLITE_SIDE_FILE_SUFFIXES, 
 from cloudless.core.volumes.folder_sync import ROOT, parent_of
 
 DIRECTORY = "directory"
+_REPOSITORY = ".git"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,7 @@ class FileState:
     user: int = 0
     group: int = 0
     modified_at_ms: int = 0
+    size_bytes: int = 0
 
 
 Listing = Mapping[str, FileState]
@@ -37,23 +40,29 @@ class FolderHistory:
     """What distinguishes local edits from outdated data.
 
     `pushed`: the content of each path in the folder version that was pushed last.
-    `has_project`: the folder contains the project directory, so even files from before the push can be edits.
+    `imported_at_ms`: when the volume was created. A takeover also copies the files that cannot be pushed.
+    `project`: the project directory, if it is in the folder. Even files from before the push can then be edits.
     `nested`: the paths inside the folder that have their own volumes.
     """
 
     pushed: Mapping[str, str]
     pushed_at_ms: int
-    has_project: bool = False
+    imported_at_ms: int = 0
+    project: str = ""
     nested: Collection[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class FolderMerge:
-    """`removals` are deleted with their contents before `writes` are copied. `edits` stay unchanged."""
+    """`removals` are deleted with their contents before `writes` are copied. `edits` stay unchanged.
+
+    `skipped` has the project's own repository if a service has changed it.
+    """
 
     removals: tuple[str, ...]
     writes: frozenset[str]
     edits: tuple[str, ...]
+    skipped: tuple[str, ...]
 
 
 def describe_link(target: str) -> str:
@@ -61,14 +70,35 @@ def describe_link(target: str) -> str:
 
 
 def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> FolderMerge:
-    excluded = {*history.nested, *(path for path in local if basename(path) == ".git")}
+    repositories = {path for path in local if basename(path) == _REPOSITORY}
+    own = {path for path in repositories if history.project and parent_of(path) in list_ancestors(history.project)}
+    changed = repositories & _list_changed_in_cluster(local, cluster, history)
+    edits = _find_edits(local, cluster, history, changed)
+    edited = repositories.intersection(ancestor for path in edits for ancestor in list_ancestors(path))
+    excluded = {*history.nested, *own, *edited}
     untouched = {path for path in (*local, *cluster) if not excluded.isdisjoint(list_ancestors(path))}
-    edits = _find_edits(local, cluster, history) - untouched
+    edits -= untouched
     needed = {ancestor for path in (*edits, *excluded) for ancestor in list_ancestors(path)} & local.keys()
     obsolete = {path for path in local if _is_obsolete(local[path], cluster.get(path))} - untouched - needed - {ROOT}
     writes = {path for path, state in cluster.items() if _needs_write(local.get(path), state, path in needed)}
     removals = sorted(path for path in obsolete if parent_of(path) not in obsolete)
-    return FolderMerge(tuple(removals), frozenset(writes - untouched - edits), tuple(sorted(edits)))
+    return FolderMerge(
+        tuple(removals), frozenset(writes - untouched - edits), tuple(sorted(edits)), tuple(sorted(own & changed))
+    )
+
+
+def _list_changed_in_cluster(local: Listing, cluster: Listing, history: FolderHistory) -> set[str]:
+    """Return the files that a service has changed and that differ from the local ones, with their directories."""
+    changed = (
+        path
+        for path in {*cluster, *history.pushed}
+        if _get_content(cluster, path) not in (DIRECTORY, history.pushed.get(path), _get_content(local, path))
+    )
+    return {ancestor for path in changed for ancestor in list_ancestors(path)}
+
+
+def _get_content(listing: Listing, path: str) -> str | None:
+    return listing[path].content if path in listing else None
 
 
 def _is_obsolete(local: FileState, cluster: FileState | None) -> bool:
@@ -85,25 +115,30 @@ def _needs_write(local: FileState | None, cluster: FileState, is_needed: bool) -
     return len(attributes) > 1
 
 
-def _find_edits(local: Listing, cluster: Listing, history: FolderHistory) -> set[str]:
-    edits, data_directories = set(), set()
+def _find_edits(local: Listing, cluster: Listing, history: FolderHistory, changed_repositories: set[str]) -> set[str]:
+    edits, data_directories = set(), set(changed_repositories)
     for path, state in local.items():
-        pushed, stored = history.pushed.get(path), cluster[path].content if path in cluster else None
-        is_recent = history.has_project or state.modified_at_ms >= history.pushed_at_ms
+        pushed, stored = history.pushed.get(path), _get_content(cluster, path)
+        sent_at_ms = history.pushed_at_ms if pushed else max(history.pushed_at_ms, history.imported_at_ms)
+        is_recent = bool(history.project) or state.modified_at_ms >= sent_at_ms
         if state.content in (DIRECTORY, pushed, stored) or not is_recent:
             continue
         if stored != pushed:
             data_directories.add(parent_of(path))
-        elif not _is_side_file(path, cluster) and not _is_below_file(path, cluster):
+        # The cluster's files would be written through a symlink that has replaced their directory.
+        elif stored != DIRECTORY and not _is_sqlite_part(path, local, cluster) and not _is_below_file(path, cluster):
             edits.add(path)
-    if history.has_project:
-        data_directories.discard(ROOT)
+    if history.project:
+        data_directories.difference_update(list_ancestors(history.project))
     data_directories.update(parent_of(path) for path in cluster if basename(path) in SERVER_MARKERS)
     return {path for path in edits if data_directories.isdisjoint(list_ancestors(path))}
 
 
-def _is_side_file(path: str, cluster: Listing) -> bool:
-    return any(path.endswith(suffix) and path.removesuffix(suffix) in cluster for suffix in SQLITE_SIDE_FILE_SUFFIXES)
+def _is_sqlite_part(path: str, local: Listing, cluster: Listing) -> bool:
+    """Return whether the path belongs to a database that the cluster has, and that has a log on either side."""
+    main = next((path.removesuffix(suffix) for suffix in SQLITE_SIDE_FILE_SUFFIXES if path.endswith(suffix)), path)
+    side_files = (main + suffix for suffix in SQLITE_SIDE_FILE_SUFFIXES)
+    return main in cluster and any(side_file in local or side_file in cluster for side_file in side_files)
 
 
 def _is_below_file(path: str, cluster: Listing) -> bool:

@@ -1,6 +1,7 @@
 """The record of a hand-back, which is a config in the project's namespace.
 
-While the record exists, the cluster's volumes may be outdated, so coordinators start no service of the project.
+While the record exists, the cluster's volumes may be outdated, so coordinators start no service of the project. The
+exception is the last step of a takeover, which deletes the record only when it can no longer be rolled back.
 """
 
 from __future__ import annotations
@@ -8,15 +9,21 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 
+from cloudless.core.feature_gates import HAND_BACK
 from cloudless.core.keys import Kind
 from cloudless.core.secrets import find_secret
 from cloudless.core.state import View
 from cloudless.errors import Conflict
 
 HAND_BACK_CONFIG = "compose.handed-back"
-CHOICE_HINT = (
+_CHOICE_HINT = (
     "to use the data of Docker Compose and keep the cluster's data as a copy, run `cloudless compose up --take-over` "
     "where Docker Compose runs; to use the cluster's older data, run `cloudless compose up --no-take-over`"
+)
+_INTERRUPTED_HINT = (
+    "to continue with the cluster's data, run `cloudless compose up --no-take-over`; to copy the data of Docker "
+    "Compose again and keep the cluster's data as a copy, run `cloudless compose down` and then `cloudless compose up "
+    "--take-over`"
 )
 
 
@@ -26,19 +33,29 @@ class HandBackRecord:
 
     `id`: the start time, which is part of the names of the kept volumes.
     `engine_id`: the ID of the Docker engine that receives the data.
-    `installed`: the destinations that have their data. They are never written again.
+    `writer`: identifies the command that has stored the record last.
+    `volume_ids`: the name and directory ID of each cluster volume when its services were stopped.
+    `generations`: the UID and generation of each workload at that time.
+    `installed`: the destinations that have their data.
+    `filling`: the destination that is being written.
     `kept`: each local volume or path, with a Docker volume that has its previous data.
     `displaced`: the name and directory ID of each cluster volume that an unfinished takeover is replacing.
+    `is_imported`: a takeover has imported all data, and may have started services that write to it.
     """
 
     id: str
     host: str
     directory: str
     engine_id: str
+    writer: str = ""
+    volume_ids: tuple[tuple[str, str], ...] = ()
+    generations: tuple[tuple[str, int], ...] = ()
     installed: tuple[str, ...] = ()
+    filling: str = ""
     kept: tuple[tuple[str, str], ...] = ()
     is_complete: bool = False
     displaced: tuple[tuple[str, str], ...] = ()
+    is_imported: bool = False
 
     @property
     def location(self) -> str:
@@ -58,10 +75,15 @@ def decode_hand_back(namespace: str, value: bytes) -> HandBackRecord:
             host=document["host"],
             directory=document["directory"],
             engine_id=document["engine_id"],
+            writer=document.get("writer", ""),
+            volume_ids=tuple((name, volume_id) for name, volume_id in document.get("volume_ids", ())),
+            generations=tuple((uid, generation) for uid, generation in document.get("generations", ())),
             installed=tuple(document["installed"]),
+            filling=document.get("filling", ""),
             kept=tuple((source, volume) for source, volume in document["kept"]),
             is_complete=bool(document["is_complete"]),
             displaced=tuple((name, volume_id) for name, volume_id in document["displaced"]),
+            is_imported=bool(document.get("is_imported")),
         )
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise Conflict(
@@ -71,10 +93,27 @@ def decode_hand_back(namespace: str, value: bytes) -> HandBackRecord:
 
 
 def build_handed_back_error(namespace: str, record: HandBackRecord) -> Conflict:
+    if record.is_imported:
+        return Conflict(
+            f"the takeover of project {namespace} from {record.location} is unfinished, so either side may have newer "
+            "data; choose which data to use",
+            hint=_INTERRUPTED_HINT,
+        )
+    if not record.is_complete:
+        return Conflict(
+            f"the hand-back of project {namespace} to {record.location} is unfinished, so its data is incomplete there",
+            hint="to finish it, run `cloudless compose down --hand-back` there; to use the cluster's data instead, "
+            "run `cloudless compose up --no-take-over`",
+        )
     problem = f"project {namespace} was handed back to Docker Compose in {record.location}"
-    return Conflict(f"{problem}, so the cluster's data may be outdated; choose which data to use", hint=CHOICE_HINT)
+    return Conflict(f"{problem}, so the cluster's data may be outdated; choose which data to use", hint=_CHOICE_HINT)
 
 
-def require_not_handed_back(view: View, namespace: str) -> None:
-    if (stored := find_secret(view, namespace, HAND_BACK_CONFIG, Kind.CONFIG)) is not None:
-        raise build_handed_back_error(namespace, decode_hand_back(namespace, stored.newest.sealed))
+def require_not_handed_back(view: View, namespace: str, *, allows_takeover: bool = False) -> None:
+    """The hint names the required version, because older clients also receive this error."""
+    if (stored := find_secret(view, namespace, HAND_BACK_CONFIG, Kind.CONFIG)) is None:
+        return
+    record = decode_hand_back(namespace, stored.newest.sealed)
+    if not (allows_takeover and record.is_imported):
+        error = build_handed_back_error(namespace, record)
+        raise Conflict(error.message, hint=f"use version {HAND_BACK} or later of the cloudless command: {error.hint}")

@@ -1,9 +1,11 @@
 """The options of `down --hand-back`, and the choice of data that a later `up` requires."""
 
+# ruff: noqa: F811
 import pytest
 
 from cloudless.client.transport import rpc_catalog
-from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, HandBackRecord, encode_hand_back
+from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, HandBackRecord
+from tests.unit.cli.compose.hand_back_fixtures import record  # noqa: F401
 from tests.unit.cli.compose.projects import asked, write
 
 
@@ -13,16 +15,11 @@ def project():
 
 
 @pytest.fixture
-def hand_back(cluster, coordinator):
+def hand_back(cluster, record):
     cluster.add_volume("data")
-    for method in (rpc_catalog.DELETE_CONFIG, rpc_catalog.ADOPT_VOLUME):
-        coordinator.answer(method, method.response())
-
-    def store(**fields):
-        record = HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e", **fields)
-        cluster.configs["shop", HAND_BACK_CONFIG] = [encode_hand_back(record)]
-
-    return store
+    return lambda **fields: record.write(
+        HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e", **fields)
+    )
 
 
 @pytest.mark.parametrize("words", [("down", "-v"), ("down", "db"), ("--preview", "pr", "down")])
@@ -41,10 +38,7 @@ def test_incomplete_local_data_is_not_taken_over(compose, hand_back):
     assert "is unfinished" in compose("up", "-d", "--take-over", code=5).output
 
 
-def test_the_data_that_a_killed_takeover_has_displaced_is_reactivated(
-    compose, coordinator, hand_back, tmp_path, monkeypatch
-):
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+def test_the_data_that_a_killed_takeover_has_displaced_is_reactivated(compose, coordinator, hand_back):
     hand_back(is_complete=True, displaced=(("data", "old"),))
     compose("up", "-d", "--no-take-over")
     assert [(request.name, request.id) for request in asked(coordinator, rpc_catalog.ADOPT_VOLUME)] == [("data", "old")]

@@ -5,14 +5,16 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
+from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
 from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, HandBackRecord, encode_hand_back
 from cloudless.core.model import ArtifactKind, Role
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, RestoreReleaseRequest
+from cloudless.rpc.v1.run_pb2 import StartRunRequest
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest
-from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest
+from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, DeleteWorkloadRequest, ScaleWorkloadRequest
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 
 FILE = "services: {db: {image: x, restart: always, environment: [POSTGRES_PASSWORD=$PW]}}\n"
@@ -89,7 +91,7 @@ async def test_the_services_can_be_compared_after_down(shop, releases, role, pas
 
 async def test_a_handed_back_project_is_not_deployed_or_rolled_back(shop, releases):
     manifest = (await shop.plan(FILE, "PW=hunter1")).plan.services[0].manifest
-    value = encode_hand_back(HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e"))
+    value = encode_hand_back(HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e", is_complete=True))
     request = SetConfigRequest(namespace="shop", name=HAND_BACK_CONFIG, value=value)
     await ConfigHandlers(shop.service.access).SetConfig(request, context())
     (problem,) = (await shop.plan(FILE, "PW=hunter1")).plan.problems
@@ -97,4 +99,24 @@ async def test_a_handed_back_project_is_not_deployed_or_rolled_back(shop, releas
     with pytest.raises(Conflict, match="handed back"):
         await shop.workloads.ApplyWorkload(ApplyWorkloadRequest(manifest=manifest), context())
     with pytest.raises(Conflict, match="handed back"):
+        await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop"), context())
+    with pytest.raises(Conflict, match="handed back") as refusal:
+        await shop.workloads.ScaleWorkload(ScaleWorkloadRequest(namespace="shop", name="db", replicas=2), context())
+    assert "version 0.14 or later" in refusal.value.hint
+    runs = RunHandlers(SimpleNamespace(access=shop.service.access))
+    with pytest.raises(Conflict, match="handed back"):
+        await runs.StartRun(StartRunRequest(namespace="shop", name="db"), context())
+    request.if_absent = True
+    with pytest.raises(Conflict, match="already exists"):
+        await ConfigHandlers(shop.service.access).SetConfig(request, context())
+
+
+async def test_only_the_apply_of_a_takeover_is_allowed_after_its_import(shop, releases):
+    manifest = (await shop.plan(FILE, "PW=hunter2")).plan.services[0].manifest
+    value = encode_hand_back(HandBackRecord(id="1", host="laptop", directory="/shop", engine_id="e", is_imported=True))
+    request = SetConfigRequest(namespace="shop", name=HAND_BACK_CONFIG, value=value)
+    await ConfigHandlers(shop.service.access).SetConfig(request, context())
+    response = await shop.workloads.ApplyWorkload(ApplyWorkloadRequest(manifest=manifest), context())
+    assert response.results[0].action == "changed"
+    with pytest.raises(Conflict, match=r"takeover .* is unfinished"):
         await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop"), context())

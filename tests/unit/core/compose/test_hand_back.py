@@ -48,15 +48,50 @@ def test_edits_that_were_not_deployed_stay():
         ({"app.db": "1", "app.db-wal": "local"}, {"app.db": "1"}),
     ],
 )
-@pytest.mark.parametrize("has_project", [False, True])
-def test_two_versions_of_a_database_are_never_mixed(local, cluster, has_project):
-    assert merge(local, cluster, {}, recent=local, has_project=has_project) == cluster
+@pytest.mark.parametrize("project", ["", "."])
+def test_two_versions_of_a_database_are_never_mixed(local, cluster, project):
+    assert merge(local, cluster, {}, recent=local, project=project) == cluster
 
 
 def test_the_project_directory_keeps_its_sources_and_its_repository():
     local = {"compose.yaml": "edited", ".env": "1", ".git/HEAD": "new", "log": "local"}
     cluster = {"compose.yaml": "1", ".git/HEAD": "other", ".git/old": "1", "log": "cluster"}
-    assert merge(local, cluster, {"compose.yaml": "1"}, has_project=True) == local | {"log": "cluster"}
+    assert merge(local, cluster, {"compose.yaml": "1"}, project=".") == local | {"log": "cluster"}
+
+
+def test_a_local_sqlite_file_never_gets_the_clusters_log():
+    cluster = {"app.db": "1", "app.db-wal": "cluster"}
+    assert merge({"app.db": "local"}, cluster, {"app.db": "1"}, recent={"app.db"}) == cluster
+
+
+def test_an_imported_file_that_a_service_has_deleted_does_not_return():
+    local = {"upload": "1"}
+    assert merge(local, {}, {}, recent=local, imported_at_ms=3 * PUSHED_AT_MS) == {}
+
+
+def test_a_repository_that_a_service_has_changed_is_replaced_as_a_whole():
+    pushed = {"wiki/.git/HEAD": "1"}
+    cluster = pushed | {"wiki/.git/objects/a": "cluster"}
+    local = pushed | {"wiki/.git/refs/b": "local"}
+    assert merge(local, cluster, pushed, recent=local) == cluster
+
+
+def test_a_repository_that_only_you_have_changed_stays_as_a_whole():
+    pushed = {".git/HEAD": "1", ".git/objects/packed": "1"}
+    local = {".git/HEAD": "2"}
+    assert merge(local, pushed, pushed, recent=local) == local
+
+
+def test_a_services_change_to_the_projects_repository_is_reported():
+    history = FolderHistory(pushed={".git/HEAD": "1"}, pushed_at_ms=PUSHED_AT_MS, project="deploy")
+    plan = plan_merge(build_listing({".git/HEAD": "1"}), build_listing({".git/HEAD": "2"}), history)
+    assert (plan.skipped, plan.writes) == ((".git",), {"."})
+
+
+def test_no_file_is_written_through_a_symlink():
+    pushed = {"media": DIRECTORY, "media/photo": "1"}
+    result = merge({"media": "link to ../other"}, {"media/photo": "1"}, pushed, recent={"media"})
+    assert result == {"media/photo": "1"}
 
 
 def test_a_nested_folder_with_its_own_volume_is_not_changed():
