@@ -57,6 +57,11 @@ class ClusterHost:
         names = {COORDINATOR: self.member.name if self.member else "", AGENT: self.node.id if self.node else ""}
         return {role: name for role, name in names.items() if name}
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this cluster knows the host only from a backup. It may still serve the original cluster."""
+        return self.node is not None and self.node.info.stale
+
 
 def list_hosts(client: Client) -> dict[str, ClusterHost]:
     """Return the hosts of the cluster, sorted by name.
@@ -124,7 +129,7 @@ class ClusterHosts:
 
     def get_target(self, host: ClusterHost) -> SshTarget:
         """Return the requested target, the remembered target or the host's address. Raises Unavailable."""
-        if host.node is not None and host.node.info.stale:
+        if host.is_stale:
             # A restored cluster has the ID and the keys of the original cluster, whose hosts may still be in service.
             raise Unavailable(f"host {host.name} has not connected since this cluster was restored from a backup")
         remembered = self._remembered.get(host.name, SshTarget(""))

@@ -19,17 +19,23 @@ from cloudless.core.cluster.seeds.seeds import parse_seed
 
 
 def replace_in_contexts(settings: ConnectionSettings, client: Client, coordinator_id: str, host_address: str) -> None:
-    """Replace a host in this machine's contexts for the cluster with the other coordinators that it reaches."""
+    """Replace a host in this machine's contexts for the cluster with the other coordinators that it reaches.
+
+    A restored cluster has the ID of the original one. Any context but the selected one therefore changes only if it
+    lists the host at which the retired coordinator has just responded.
+    """
     if (selected := settings.find_context()) is None:
         return
     others = probe_coordinators(settings, client)
     own = others.pop(coordinator_id, "")
+    responding_host = parse_seed(own).host if own else ""
     file = ContextFile()
     for context in file.load().contexts.values():
         is_selected = context.name == selected.name
         if not is_selected and not (context.cluster_id and context.cluster_id == selected.cluster_id):
             continue
-        updated = _replace_addresses(context, own, host_address, list(others.values()))
+        retired_host = host_address if is_selected else responding_host
+        updated = _replace_addresses(context, own, retired_host, list(others.values()))
         if updated == context:
             continue
         try:

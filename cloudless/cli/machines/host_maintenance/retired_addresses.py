@@ -82,7 +82,10 @@ class AddressChange:
 
 
 def remove_from_hosts(client: Client, hosts: ClusterHosts, retired: ClusterHost, others: list[ClusterHost]) -> None:
-    """Update every other host, and warn about each one that cannot be updated."""
+    """Update every other host, and warn about each one that cannot be updated.
+
+    In a restored cluster, a stale host and the contexts that list it may belong to the original cluster.
+    """
     status = get_status(client)
     remaining = {entry.record.id: entry.record.api_address for entry in status.coordinators if entry.record.api_address}
     own = remaining.pop(retired.ids.get(COORDINATOR, retired.name), "")
@@ -90,12 +93,13 @@ def remove_from_hosts(client: Client, hosts: ClusterHosts, retired: ClusterHost,
     in_use = {host.address for host in others} | {split_address(address)[0] for address in remaining.values()}
     change = AddressChange(frozenset(aliases - in_use - {""}), remaining)
     for host in others:
+        if host.is_stale:
+            continue
         try:
             machine = hosts.connect(host)
-            changed = [
-                *update_settings(machine, host, change),
-                *update_contexts(machine, status.header.cluster_id, change),
-            ]
+            changed = update_settings(machine, host, change)
+            if not retired.is_stale:
+                changed += update_contexts(machine, status.header.cluster_id, change)
         except CloudlessError as error:
             warn(
                 f"host {host.name} may still list {retired.address or retired.name} as a coordinator: {error.message}. "

@@ -229,7 +229,8 @@ class HostRetirement:
             self._close_firewalls()
         for line in self._uninstall(AGENT):
             report(line)
-        replace_in_contexts(self._options, self._client, host.ids.get(COORDINATOR, host.name), host.address)
+        address = "" if host.is_stale else host.address
+        replace_in_contexts(self._options, self._client, host.ids.get(COORDINATOR, host.name), address)
         remove_from_hosts(self._client, self._hosts, host, self._others)
         if host.member:
             report(f"removing coordinator {host.member.name}")
@@ -263,6 +264,8 @@ class HostRetirement:
         if not address or any(host.address == address for host in self._others):
             return
         for host in self._others:
+            if host.is_stale:
+                continue
             try:
                 remove_peer_rules(self._hosts.connect(host), address)
             except CloudlessError as error:

@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from cloudless.cli.machines import cluster_hosts
 from cloudless.cli.machines.host_maintenance import host_cleanup, retired_access
 from cloudless.client.connection import ConnectionSettings
 from cloudless.client.identity.contexts import Context, ContextFile
@@ -186,6 +187,38 @@ def test_the_context_gets_the_addresses_of_the_other_coordinators(monkeypatch):
     retired_access.replace_in_contexts(settings, None, "h1", "198.51.100.1")
     assert settings.find_context().coordinators == settings.coordinators == ("192.0.2.2:7380",)
     assert settings.find_context().join_addresses == ("192.0.2.2:8070",)
+
+
+@pytest.mark.parametrize(("own", "expected"), [({"h1": "192.0.2.1:7380"}, "192.0.2.2:7380"), ({}, "192.0.2.1:7380")])
+def test_another_context_changes_only_if_it_lists_the_responding_coordinator(monkeypatch, own, expected):
+    file = ContextFile()
+    for name in ("other", "selected"):
+        context = Context(name=name, coordinators=("192.0.2.1:7380",), cluster_id="same")
+        file.save(file.load().with_context(context, current=True))
+    monkeypatch.setattr(retired_access, "probe_coordinators", lambda *_: {**own, "h2": "192.0.2.2:7380"})
+    retired_access.replace_in_contexts(ConnectionSettings(), None, "h1", "192.0.2.1")
+    assert file.load().get("other").coordinators == (expected,)
+
+
+def test_a_restored_cluster_leaves_the_hosts_and_contexts_of_the_original_alone(world, monkeypatch):
+    context = Context(name="original", coordinators=("192.0.2.1:7380",))
+    monkeypatch.setattr(ConnectionSettings, "find_context", lambda _: context)
+    monkeypatch.setattr(ConnectionSettings, "apply_context", lambda _: None)
+    monkeypatch.setattr(ConnectionSettings, "credentials", lambda _: None)
+    monkeypatch.setattr(cluster_hosts, "read_identity", lambda _: context)
+    ContextFile().save(ContextFile().load().with_context(context, current=False))
+    world.scripted_output["contexts"] = json.dumps(
+        {"contexts": {"a": {"cluster_id": "", "coordinators": ["192.0.2.1"]}}}
+    )
+    for name in ("h1", "h2"):
+        world.set_power(name, is_up=False)
+        world.nodes[name].info.stale = True
+        del world.members[name]
+    result = world.run("retire h1 -y")
+    assert result.exit_code == 0, result.output
+    assert ContextFile().load().get("original") == context
+    assert "contexts.json" not in result.output
+    assert "on host h2" not in result.output
 
 
 def test_the_output_names_the_commands_that_remain(world):
