@@ -13,6 +13,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.project_metadata import list_records
 from cloudless.client.compose.identity.source_location import detect_origin
 from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.safeguards.checkout_changes import find_newer_commit, find_private_override
 from cloudless.client.compose.safeguards.database_changes import find_database_risks
 from cloudless.client.compose.volume_search import search_volumes
@@ -94,11 +95,17 @@ def _collect_volume_inputs(deployment: Deployment, desired: DesiredProject) -> V
         record=deployment.record,
         volumes=deployment.volumes.keys(),
         claims=deployment.claims,
+        created_at_ms={name: volume.created_at_ms for name, volume in deployment.volumes.items()},
         find_image_paths=cache(_find_image_paths),
         list_reported_paths=cache(partial(_list_reported_paths, client, deployment.namespace)),
         list_records=cache(partial(_list_accessible_records, client)),
         has_volume=lambda namespace, name: name in list_volumes(client, namespace),
+        find_release_time_ms=partial(_find_release_time_ms, client),
     )
+
+
+def _find_release_time_ms(client: Client, namespace: str) -> int:
+    return max((release.created_at_ms for release in list_releases(client, namespace)), default=0)
 
 
 def _find_image_paths(image: str) -> list[str] | None:

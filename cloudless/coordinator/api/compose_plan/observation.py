@@ -129,7 +129,8 @@ def observe_volumes(
 ) -> VolumeInputs:
     """Collect the inputs for detecting stranded data. They omit the projects that the caller may not see."""
     namespace = observed.namespace
-    volumes = [(volume.namespace, volume.name) for volume in list_volumes(view) if volume.state != COPY]
+    current = [volume for volume in list_volumes(view) if volume.state != COPY]
+    volumes = [(volume.namespace, volume.name) for volume in current]
 
     def list_reported_paths(workload: str) -> list[str]:
         reports = (view.tasks[task_id].observed for task_id in sorted(view.tasks_of(namespace, workload), reverse=True))
@@ -144,6 +145,7 @@ def observe_volumes(
         record=read_record(view, namespace),
         volumes=[name for other, name in volumes if other == namespace],
         claims=claims,
+        created_at_ms={volume.name: volume.created_at_ms for volume in current if volume.namespace == namespace},
         list_reported_paths=list_reported_paths,
         list_records=list_records,
         has_volume=lambda other, name: (other, name) in volumes,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.compose.plan.manifests import list_values
+from cloudless.core.compose.plan.project_workloads import strip_slot
 from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.facts import NewerCommit, SafeguardFacts
@@ -23,11 +24,7 @@ def find_renamed_project(facts: SafeguardFacts) -> Iterator[Risk]:
     """Detect a new project that has the directory and the mounts of a deployed project with another name."""
     inputs, project = facts.volumes, facts.desired.project.name
     claims = set(list_values(facts.manifests.values(), "volumes", "claim")).difference(inputs.volumes)
-    if facts.checkout.origin is None or inputs.record.name or facts.observed.services or not claims:
-        return
-    for namespace, record in inputs.list_records():
-        if record.name == project or not _has_same_checkout(facts, record):
-            continue
+    for namespace, record in _list_former_projects(facts) if claims else ():
         shared = sorted(claims & (record.folders | record.volumes))
         if names := [name for name in shared if inputs.has_volume(namespace, name)]:
             yield Risk(
@@ -36,6 +33,25 @@ def find_renamed_project(facts: SafeguardFacts) -> Iterator[Risk]:
                 f"{', '.join(map(describe_volume_name, names))} of project {record.name}",
                 f"if you have renamed the project or its directory, set `name: {record.name}` in the Compose file",
                 tuple((namespace, name) for name in names),
+            )
+
+
+def find_stale_project_copies(facts: SafeguardFacts) -> Iterator[Risk]:
+    """Detect a renamed project whose volumes were copied before the old project was deployed again."""
+    inputs = facts.volumes
+    for namespace, record in _list_former_projects(facts) if inputs.volumes else ():
+        released_at_ms = inputs.find_release_time_ms(namespace)
+        copies = (name for name in sorted(inputs.volumes) if strip_slot(name) in record.folders | record.volumes)
+        older = (name for name in copies if inputs.created_at_ms.get(name, 0) < released_at_ms)
+        if names := [name for name in older if inputs.has_volume(namespace, name)]:
+            yield Risk(
+                RiskKind.EMPTY_VOLUME,
+                f"the new project {facts.desired.project.name} would start with volume "
+                f"{', '.join(map(describe_volume_name, names))}, which may lack the latest writes of project "
+                f"{record.name}, because that project was deployed after the copy",
+                f"if you are renaming the project, stop {record.name}, delete the copies with `cloudless volume delete "
+                f"-n {facts.observed.namespace} {' '.join(names)}`, and copy the volumes again",
+                tuple((facts.observed.namespace, name) for name in names),
             )
 
 
@@ -71,6 +87,15 @@ def find_replaced_secrets(facts: SafeguardFacts) -> Iterator[Risk]:
             f"{author}), which would be replaced",
             "to keep it, add --keep-secrets, or set `external: true` in the Compose file",
         )
+
+
+def _list_former_projects(facts: SafeguardFacts) -> Iterator[tuple[str, ProjectRecord]]:
+    """Yield the namespace and record of each project that was deployed from the checkout of this new project."""
+    if facts.checkout.origin is None or facts.volumes.record.name or facts.observed.services:
+        return
+    for namespace, record in facts.volumes.list_records():
+        if record.name != facts.desired.project.name and _has_same_checkout(facts, record):
+            yield namespace, record
 
 
 def _has_same_checkout(facts: SafeguardFacts, record: ProjectRecord) -> bool:

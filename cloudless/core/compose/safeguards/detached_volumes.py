@@ -5,7 +5,7 @@ keep the data in these cases.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -25,12 +25,14 @@ class VolumeInputs:
     """The state that determines which volumes the services of a deployment will get.
 
     `volumes` names the volumes in the namespace, and `claims` maps the Docker name of each named volume to its claim.
+    `created_at_ms` has the time at which each volume was created, imported or restored.
     The lookups are functions, because they are expensive and most deployments do not need them:
 
     - `find_image_paths`: the `VOLUME` paths of an image, or None if the image is not available.
     - `list_reported_paths`: the `VOLUME` paths that nodes have reported for a workload's tasks.
     - `list_records`: the namespace and record of each project that the user can access.
     - `has_volume`: whether a namespace has the given volume.
+    - `find_release_time_ms`: the time of a namespace's newest release, or 0.
     """
 
     desired: DesiredProject
@@ -38,10 +40,12 @@ class VolumeInputs:
     record: ProjectRecord
     volumes: Collection[str]
     claims: Mapping[str, str]
+    created_at_ms: Mapping[str, int] = field(default_factory=dict)
     find_image_paths: Callable[[str], Collection[str] | None] = lambda image: None
     list_reported_paths: Callable[[str], list[str]] = lambda workload: []
     list_records: Callable[[], Iterable[tuple[str, ProjectRecord]]] = tuple
     has_volume: Callable[[str, str], bool] = lambda namespace, name: False
+    find_release_time_ms: Callable[[str], int] = lambda namespace: 0
 
 
 def find_stranded_data(inputs: VolumeInputs, converted: Collection[str] = ()) -> list[Risk]:

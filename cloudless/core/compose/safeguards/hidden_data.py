@@ -81,6 +81,8 @@ def find_removed_services(facts: SafeguardFacts) -> Iterator[Risk]:
 
 def _describe_problem(hidden: HiddenLocation) -> str:
     service, storage = hidden.service, hidden.old.storage
+    if hidden.is_stale_copy and hidden.new is not None:
+        return f"service {service} would start with {hidden.new.storage}, which may lack the latest writes to {storage}"
     if not hidden.path:
         return (
             f"service {service} would start without the data in the VOLUME paths of service "
@@ -97,7 +99,8 @@ def _suggest_remedy(facts: SafeguardFacts, hidden: HiddenLocation) -> str:
     revert = "revert your change" if hidden.previous_service == hidden.service else "restore the service's name"
     if command := _format_copy(facts, hidden):
         stop = _format_stop(facts, hidden.old.storage.name)
-        return f"to keep using the data, {revert}, or first copy it with `{stop}{command}`"
+        action = "copy it again" if hidden.is_stale_copy else "first copy it"
+        return f"to keep using the data, {revert}, or {action} with `{stop}{command}`"
     if hidden.new is not None and hidden.new.storage.name in facts.volumes.volumes:
         return (
             f"it would get the earlier data in {hidden.new.storage} instead. To keep using the current data, "
@@ -130,10 +133,13 @@ def _format_merge(facts: SafeguardFacts, service: str, old: Volume) -> str:
 def _format_copy(facts: SafeguardFacts, hidden: HiddenLocation) -> str:
     """Return the command that creates the new volume from the old directory, or "" if an import cannot do that."""
     old, new, namespace = hidden.old, hidden.new, facts.observed.namespace
-    if new is None or new.path != "." or new.storage.name in facts.volumes.volumes:
+    if new is None or new.path != ".":
+        return ""
+    if new.storage.name in facts.volumes.volumes and not hidden.is_stale_copy:
         return ""
     if {old.storage.kind, new.storage.kind} != {StorageKind.VOLUME}:
         return ""
     subpath = "" if old.path == "." else f" --subpath {shlex.quote(old.path)}"
     export = f"cloudless volume export {namespace}/{old.storage.name} -f -"
-    return f"{export} | cloudless volume import {namespace}/{new.storage.name} -f -{subpath}"
+    delete = f"cloudless volume delete {namespace}/{new.storage.name} && " if hidden.is_stale_copy else ""
+    return f"{delete}{export} | cloudless volume import {namespace}/{new.storage.name} -f -{subpath}"

@@ -22,7 +22,8 @@ from typing import NamedTuple
 
 from cloudless.core.compose.bind_mounts import read_annotation
 from cloudless.core.compose.convert.local_paths import is_file_name, is_system_path, is_within
-from cloudless.core.compose.plan.project_workloads import strip_slot
+from cloudless.core.compose.plan.observed_state import ObservedWorkload
+from cloudless.core.compose.plan.project_workloads import is_stopped, mounts_volume, strip_slot
 from cloudless.core.compose.plan.up import list_removals
 from cloudless.core.compose.project_identity import shorten_image
 from cloudless.core.compose.safeguards.data_locations import Location, ServiceLayout, Storage, StorageKind
@@ -37,7 +38,8 @@ class HiddenLocation(NamedTuple):
     """Files that a service sees today at the container path `path`, which is "" for all of its `VOLUME` paths.
 
     `new` is what the service would see there instead, and `moved_to` is where it would see the files.
-    `previous_service` differs from `service` after a rename. With `is_guess`, the location may not exist.
+    `previous_service` differs from `service` after a rename. With `is_guess`, the location may not exist. With
+    `is_stale_copy`, a user has prepared `new`, but `old` may have been written since.
     """
 
     service: str
@@ -47,10 +49,15 @@ class HiddenLocation(NamedTuple):
     new: Location | None = None
     moved_to: str | None = None
     is_guess: bool = False
+    is_stale_copy: bool = False
 
 
 def list_hidden_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
-    return (hidden for hidden in _list_replaced_locations(facts) if not _is_prepared(facts, hidden.new))
+    for hidden in _list_replaced_locations(facts):
+        if not _is_prepared(facts, hidden.new):
+            yield hidden
+        elif _may_lack_writes(facts, hidden):
+            yield hidden._replace(is_stale_copy=True)
 
 
 def _list_replaced_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
@@ -76,7 +83,8 @@ def _list_replaced_locations(facts: SafeguardFacts) -> Iterator[HiddenLocation]:
 def list_unmounted_storages(facts: SafeguardFacts) -> Iterator[tuple[str, Storage]]:
     """Yield the name of each workload that would be removed, with each volume that only such workloads mount.
 
-    A volume does not count if the renamed service gets a prepared copy of it.
+    A volume does not count if the renamed service gets a prepared copy of it. `list_hidden_locations` reports a copy
+    that is stale.
     """
     removals = list_removals(facts.desired, facts.observed)
     if not removals:
@@ -186,3 +194,20 @@ def _is_prepared(facts: SafeguardFacts, location: Location | None) -> bool:
     name, record = location.storage.name, facts.volumes.record
     was_mounted = not record.name or strip_slot(name) in record.volumes | record.folders
     return name in facts.volumes.volumes and not was_mounted
+
+
+def _may_lack_writes(facts: SafeguardFacts, hidden: HiddenLocation) -> bool:
+    """Return whether a service that mounts the old volume was deployed, started or stopped after the copy was made.
+
+    A renamed service must also be stopped. Any other service may switch to unrelated data, such as a restored backup.
+    """
+    assert hidden.new is not None
+    volume = hidden.old.storage.name
+    copied_at_ms = facts.volumes.created_at_ms.get(hidden.new.storage.name, 0)
+    writers = [record for record in facts.previous.values() if mounts_volume(ObservedWorkload(record=record), volume)]
+    if any(record.updated_at_ms > copied_at_ms for record in writers):
+        return True
+    if hidden.service == hidden.previous_service:
+        return False
+    deployed = (workload for workload in facts.observed.workloads if mounts_volume(workload, volume))
+    return any(not is_stopped(workload) and not workload.is_finished for workload in deployed)

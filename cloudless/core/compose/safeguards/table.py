@@ -96,6 +96,7 @@ SAFEGUARDS: tuple[Requirement | RiskRule, ...] = (
     RiskRule(hidden_data.find_removed_services, _PRODUCTION),
     RiskRule(console_changes.find_removed_mounts, FrontEnd.CONSOLE),
     RiskRule(checkout_changes.find_renamed_project, FrontEnd.CHECKOUT),
+    RiskRule(checkout_changes.find_stale_project_copies, FrontEnd.CHECKOUT),
     RiskRule(checkout_changes.find_private_override, FrontEnd.CHECKOUT),
     RiskRule(checkout_changes.find_older_commit, FrontEnd.CHECKOUT),
     RiskRule(checkout_changes.find_replaced_secrets, _CLI),

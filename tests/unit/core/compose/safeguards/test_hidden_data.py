@@ -23,9 +23,9 @@ DB, UPLOADS = (build_folder_name(path, is_file=False) for path in ("db", "upload
 def edit(tmp_path):
     """Return the facts for an edit. A list stands for the mounts of the service `web`."""
 
-    def build(before, after, *, is_down=False, prepared=(), **options):
+    def build(before, after, *, is_down=False, prepared=(), stopped=(), **options):
         before, after = ({"web": {"volumes": v}} if isinstance(v, list) else v for v in (before, after))
-        observed = observe(desire(tmp_path, before))
+        observed = observe(desire(tmp_path, before), stopped=stopped)
         mounted = {name for workload in observed.workloads for name in list_mounted(workload)}
         inputs = VolumeInputs(
             desired=desire(tmp_path, after, **options),
@@ -105,7 +105,28 @@ def test_a_renamed_service_keeps_its_folders_but_not_its_own_volumes(edit):
 
 def test_a_renamed_service_is_no_risk_after_its_image_volume_was_copied(edit):
     services = ({"web": {"volumes": ["./db:/x"]}}, {"app": {"volumes": ["./db:/x"]}})
-    assert find(edit(*services, remove_orphans=True, prepared=["app.image-volumes.0"]), "web.image-volumes.0:.") == []
+    facts = edit(*services, remove_orphans=True, prepared=["app.image-volumes.0"], stopped=["web"])
+    assert find(facts, "web.image-volumes.0:.") == []
+
+
+def test_the_copy_for_a_renamed_service_is_stale_while_the_old_service_runs(edit):
+    facts = edit([], {"app": {}}, remove_orphans=True, prepared=["app.image-volumes.0"])
+    (risk,) = find(facts, "web.image-volumes.0:.")
+    assert "may lack the latest writes to volume web.image-volumes.0" in risk.problem
+    assert "stop web && cloudless volume delete shop/app.image-volumes.0 && cloudless volume export" in risk.remedy
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize(("updated_at_ms", "risks"), [(1, 0), (3, 1)])
+@pytest.mark.parametrize(
+    ("after", "old", "new"),
+    [({"app": {"volumes": ["./db:/x"]}}, "web.image-volumes.0", "app.image-volumes.0"), (["data:/x"], DB, "data")],
+)
+def test_a_copy_is_stale_if_its_writer_has_run_since(edit, is_down, updated_at_ms, risks, after, old, new):
+    facts = edit(["./db:/x"], after, is_down=is_down, remove_orphans=True, prepared=[new], stopped=["web"])
+    previous = {"web": replace(facts.previous["web"], updated_at_ms=updated_at_ms)}
+    facts = replace(facts, previous=previous, volumes=replace(facts.volumes, created_at_ms={new: 2}))
+    assert ["copy it again" in risk.remedy for risk in find(facts, f"{old}:.")] == [True] * risks
 
 
 def test_a_service_that_is_renamed_together_with_its_folder(edit):
@@ -178,6 +199,23 @@ def test_a_renamed_project_would_start_without_its_folders(edit, directory, imag
     )
     risks = list_risks(replace(facts, volumes=volumes, checkout=checkout))
     assert ["`name: old`" in risk.remedy for risk in risks] == [True] * is_risk
+
+
+@pytest.mark.parametrize(("released_at_ms", "risks"), [(1, 0), (3, 1)])
+def test_the_copies_for_a_renamed_project_are_stale_after_a_release_of_the_old_one(edit, released_at_ms, risks):
+    facts = edit({}, ["data:/x"], prepared=["data"])
+    origin = Origin(host="laptop", directory="/shop")
+    old = ProjectRecord(name="old", volumes=frozenset({"data"}), origins=(origin,))
+    volumes = replace(
+        facts.volumes,
+        record=ProjectRecord(),
+        created_at_ms={"data": 2},
+        list_records=lambda: [("old", old)],
+        has_volume=lambda *_: True,
+        find_release_time_ms={"old": released_at_ms}.get,
+    )
+    found = list_risks(replace(facts, volumes=volumes, checkout=CheckoutFacts(origin=origin)))
+    assert ["`cloudless volume delete -n shop data`" in risk.remedy for risk in found] == [True] * risks
 
 
 def test_the_copy_stops_every_service_that_mounts_the_data(edit):
