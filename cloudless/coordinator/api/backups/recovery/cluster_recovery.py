@@ -238,11 +238,10 @@ class ClusterRecovery:
         if target is None or target.name == self._cluster.restored_from or not record.snapshots:
             return
         if not await self._repositories.open_path(target, PROBE_PATH, generation=0).exists():
-            name = qualified(record.namespace, record.volume)
             raise TargetUnreachable(
                 f"backup target {target.name} was not found in {target.url}, so it may have moved or be unmounted",
-                hint="if it has moved, recover from its new address instead; or run `cloudless cluster resume`, "
-                f"`cloudless backup target move {target.name} URL --force` and `cloudless backup restore {name}`",
+                hint="if it has moved, run `cloudless cluster resume` and "
+                f"`cloudless backup target move {target.name} URL --force`; then repeat the recovery command",
             )
 
     async def _refresh_wal(self, record: BackupRepository) -> None:
