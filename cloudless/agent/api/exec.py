@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from typing import Any
 
 from cloudless.adapters.grpc.start_message import read_start_message
@@ -19,6 +19,7 @@ from cloudless.agent.api.missing_task import build_missing_task_error
 from cloudless.agent.api.port_forward import forward_connection
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import ExecutorKind
+from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import AgentUnreachable, CommitUncertain, Conflict, Denied, ExecutorUnavailable, TemporaryError
 from cloudless.ports import ExecRequest, Execution, Executor, TerminalSize
 from cloudless.rpc.v1 import agent_pb2, exec_pb2
@@ -40,8 +41,7 @@ class AgentExec:
         first request message specifies the command, and the remaining messages contain its input.
         """
         start = (await read_start_message(requests)).start
-        executor, request = self._build_request(start)
-        async with translate_engine_errors(), executor.exec(request) as execution:
+        async with translate_engine_errors(), self._start_command(start) as execution:
             started = exec_pb2.ExecStarted(task_id=start.task_id, node_id=self._node_id)
             yield exec_pb2.ExecTaskResponse(started=started)
             input_task = asyncio.create_task(_forward_input(requests, execution), name="exec-input")
@@ -100,9 +100,19 @@ class AgentExec:
             self._runner.stopper.set_timeout(task, request.timeout_s)
         return exec_pb2.SetTaskStopTimeoutResponse()
 
-    def _build_request(self, start: exec_pb2.ExecStart) -> tuple[Executor, ExecRequest]:
-        task = self._runner.tasks.get(start.task_id)
-        environment = self._runner.starter.find_probe_target(task) if task is not None else None
+    @asynccontextmanager
+    async def _start_command(self, start: exec_pb2.ExecStart) -> AsyncIterator[Execution]:
+        """Start the command outside any freeze of the task, because Docker cannot start one in a frozen container."""
+        if (task := self._runner.tasks.get(start.task_id)) is None:
+            raise build_missing_task_error(self._runner, start.task_id)
+        async with AsyncExitStack() as stack:
+            async with self._runner.freeze_gate.admit_start(task.desired):
+                executor, request = self._build_request(task, start)
+                execution = await stack.enter_async_context(executor.exec(request))
+            yield execution
+
+    def _build_request(self, task: LocalTask, start: exec_pb2.ExecStart) -> tuple[Executor, ExecRequest]:
+        environment = self._runner.starter.find_probe_target(task)
         if environment is None:
             raise build_missing_task_error(self._runner, start.task_id)
         if (sidecar := environment.request.spec.container.sidecar_of).exec:

@@ -20,6 +20,7 @@ from cloudless.agent.api.exec import AgentExec
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.tasks.components import TaskComponents
+from cloudless.agent.tasks.freeze_gate import FreezeHold
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.model import TaskState
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, InvalidSpec, NotFound, Unavailable
@@ -71,6 +72,19 @@ async def test_input_goes_in_piece_by_piece_and_its_end_too(world: World) -> Non
     assert await heard(call) == (0, b"onetwo", b"")
     ended = world.call(start("echo", stdin=True), pb.ExecTaskRequest(input=b"x"))
     assert await heard(ended) == (0, b"x", b""), "who says no more has ended the input"
+
+
+async def test_a_command_waits_for_a_freeze_and_does_not_delay_the_next_one(world: World) -> None:
+    gate, reached_gate = world.runner.freeze_gate, asyncio.Event()
+    gate.hold = FreezeHold(lambda desired: reached_gate.set() or True, DEADLINE_S)
+    call = world.open()
+    await call.write(start("hang"))
+    await until(reached_gate.is_set)
+    assert world.machine.executions == 0
+    gate.release()
+    assert (await call.read()).WhichOneof("body") == "started"
+    assert (world.machine.executions, gate.starting) == (1, [])
+    call.cancel()
 
 
 async def test_a_caller_that_goes_away_takes_the_command_with_it(world: World) -> None:
