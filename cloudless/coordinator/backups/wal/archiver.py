@@ -54,7 +54,7 @@ class Archiver:
     async def run(self) -> None:
         context, clock = self._context, self._context.dependencies.clock
         due_at_s, has_succeeded, was_in_use = 0.0, True, False
-        # A former leader's upload may still run, even after a pause has begun. The next upload supersedes it.
+        # A former leader's upload may still run, even during a pause. The next upload supersedes it.
         has_predecessor = bool(self._list_received())
         await self._prepare_first_upload()
         while True:
