@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -227,7 +228,7 @@ class RollingReboot:
         host = target.host
         host_boot.wait_for_boot(target.machine, record.boot, self._timeout_s)
         if self._step:
-            self._step.wait(target.machine, self._build_silence(host).renew)
+            self._step.wait(target.machine, partial(self._build_silence(host).renew, quiet=True))
         if host.node:
             reboot.wait_for_agent(self._client, host.name, record.incarnation, self._timeout_s)
             reboot.restore_cordon(self._client, host.name)

@@ -36,10 +36,12 @@ class HostSilence:
             with suppress(CloudlessError):  # The silence expires anyway.
                 unsilence_problem(self._client, problem_id)
 
-    def renew(self) -> None:
+    def renew(self, *, quiet: bool = False) -> None:
+        """Use `quiet` while the cluster may be unavailable."""
         for problem_id in self._ids:
             try:
                 with suppress(NotFound):  # The coordinator is not running.
                     silence_problem(self._client, problem_id, DURATION_S, self._reason)
             except CloudlessError as error:
-                warn(f"this maintenance may send notifications: {error.message}")
+                if not quiet:
+                    warn(f"this maintenance may send notifications: {error.message}")
