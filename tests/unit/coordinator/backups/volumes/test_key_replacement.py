@@ -23,7 +23,7 @@ from cloudless.errors import BackupError, Conflict, InvalidSpec
 from cloudless.offline.state_repositories import RecoverySource
 from tests.harness.virtual_time import running, virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import APPENDER, DAY_S, backup_rig
-from tests.unit.coordinator.backups.volumes.test_target_moves import copy_files, delete_old_files, move, pause
+from tests.unit.coordinator.backups.volumes.move_steps import copy_files, delete_old_files, move, pause
 from tests.unit.coordinator.leading import CLOCK
 
 NEW, NEWER = (encode_recovery_key(bytes([number]) * KEY_BYTES) for number in (1, 2))

@@ -15,11 +15,11 @@ from cloudless.core.monitoring.cluster_problem import PLANNED
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from cloudless.errors import Conflict, InvalidSpec, RepositoryLocked, TargetUnreachable
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, WRITER, backup_rig
+from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, backup_rig
+from tests.unit.coordinator.backups.volumes.move_steps import NEW, OLD, copy_files, delete_old_files, move, pause
 from tests.unit.coordinator.leading import CLOCK
 
 pytestmark = pytest.mark.extended
-OLD, NEW = "s3://bucket/prefix", "s3://other/prefix"
 
 
 @asynccontextmanager
@@ -30,26 +30,8 @@ async def protected_rig(directory):
         yield rig
 
 
-def copy_files(rig):
-    for location, stored in list(rig.storage.items()):
-        if "/bucket/" in location:
-            rig.storage[location.replace("/bucket/", "/other/")] = deepcopy(stored)
-
-
-def delete_old_files(rig):
-    rig.storage = {location: stored for location, stored in rig.storage.items() if "/bucket/" not in location}
-
-
 def read_target(rig):
     return get_target(rig.view, "offsite")
-
-
-async def pause(rig, duration_s=900):
-    await rig.call("PauseBackupTarget", name="offsite", duration_s=duration_s)
-
-
-async def move(rig, url=NEW, **fields):
-    return await rig.call("MoveBackupTarget", target={"name": "offsite", "url": url, "credentials": WRITER}, **fields)
 
 
 async def request_backup(rig):
