@@ -71,6 +71,8 @@ class RecordStore:
 class RecordChanged(Conflict):
     """Another command is now responsible for the project's services and volumes."""
 
+    code = "hand-back-changed"
+
 
 def _read_with_revision(deployment: Deployment) -> tuple[HandBackRecord | None, int]:
     request = GetConfigRequest(namespace=deployment.namespace, name=HAND_BACK_CONFIG)

@@ -74,11 +74,11 @@ def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> Fold
     own = {path for path in repositories if history.project and parent_of(path) in list_ancestors(history.project)}
     changed = repositories & _list_changed_in_cluster(local, cluster, history)
     edits = _find_edits(local, cluster, history, changed)
-    edited = repositories.intersection(ancestor for path in edits for ancestor in list_ancestors(path))
-    excluded = {*history.nested, *own, *edited}
+    edited = repositories.intersection(ancestor for path in sorted(edits) for ancestor in list_ancestors(path))
+    excluded = own.union(edited, history.nested)
     untouched = {path for path in (*local, *cluster) if not excluded.isdisjoint(list_ancestors(path))}
     edits -= untouched
-    needed = {ancestor for path in (*edits, *excluded) for ancestor in list_ancestors(path)} & local.keys()
+    needed = {ancestor for path in sorted(edits | excluded) for ancestor in list_ancestors(path)} & local.keys()
     obsolete = {path for path in local if _is_obsolete(local[path], cluster.get(path))} - untouched - needed - {ROOT}
     writes = {path for path, state in cluster.items() if _needs_write(local.get(path), state, path in needed)}
     removals = sorted(path for path in obsolete if parent_of(path) not in obsolete)
@@ -91,7 +91,7 @@ def _list_changed_in_cluster(local: Listing, cluster: Listing, history: FolderHi
     """Return the files that a service has changed and that differ from the local ones, with their directories."""
     changed = (
         path
-        for path in {*cluster, *history.pushed}
+        for path in (*cluster, *history.pushed)
         if _get_content(cluster, path) not in (DIRECTORY, history.pushed.get(path), _get_content(local, path))
     )
     return {ancestor for path in changed for ancestor in list_ancestors(path)}
