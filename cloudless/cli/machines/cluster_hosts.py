@@ -41,6 +41,8 @@ _DEFAULT_DATA_DIRS = {COORDINATOR: COORDINATOR_DATA_DIR, AGENT: AGENT_DATA_DIR}
 class DataDiskMissing(Conflict):
     """The disk to which a host's data has moved is not mounted."""
 
+    code = "data-disk-missing"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterHost:
