@@ -244,7 +244,7 @@ def _report_leftovers(deployment: Deployment) -> None:
         report(f"note: data that is not mounted by any service remains in {names}; {hint}")
     for copy in list_image_volume_copies(client, namespace):
         remedy = "if the service lacks data, run `cloudless volume adopt` to use that copy"
-        warn(f"node {copy.node_id} still stores a leftover copy of volume {copy.name} from an earlier task; {remedy}")
+        warn(f"node {copy.node_id} still stores a leftover copy of volume {copy.name}; {remedy}")
 
 
 def _join_names(workloads: Sequence[ObservedWorkload]) -> str:
