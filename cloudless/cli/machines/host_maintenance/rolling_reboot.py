@@ -41,6 +41,7 @@ from cloudless.core.text.qualified_names import qualified
 from cloudless.core.versions import has_reached, level_of
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.errors import CloudlessError, Conflict, Unavailable
+from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
 
 
 class BootStep(Protocol):
@@ -179,10 +180,22 @@ class RollingReboot:
         if loss.quorum.survives:
             return []
         stopped = (qualified(task.namespace, task.workload) for task in loss.tasks if task.outcome == STOPS)
+        fenced = self._list_leaving_fenced_volumes(target.host)
         return [
             "with fewer than three coordinators, the cluster accepts no commands until the host is back",
             *format_names("the tasks of {} on other nodes also stop, because they require a quorum", stopped),
+            *format_names("the tasks that use {} stop even after the move, because they require a quorum", fenced),
         ]
+
+    def _list_leaving_fenced_volumes(self, host: ClusterHost) -> list[str]:
+        """Return the volumes with automatic failover that move to another node before the reboot."""
+        if host.node is None:
+            return []
+        leaving = {(v.namespace, v.name) for v in reboot.predict_effects(self._client, host.name).volumes}
+        automatic = {
+            (v.namespace, v.name) for v in list_volumes(self._client) if v.protection.failover == FAILOVER_MODE_AUTO
+        }
+        return [qualified(*volume) for volume in sorted(leaving & automatic)]
 
     def _start_reboot(self, target: _Target) -> RebootRecord:
         host, machine = target.host, target.machine

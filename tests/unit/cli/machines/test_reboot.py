@@ -46,6 +46,14 @@ def test_one_server_is_rebooted_with_a_warning(monkeypatch):
     assert (list_reboots(world), world.nodes["h1"].spec.cordoned) == (["h1"], False)
 
 
+def test_the_plan_names_the_moved_volumes_whose_tasks_stop_without_a_quorum(monkeypatch):
+    world = World(monkeypatch, count=2)
+    world.add_volume("db", protection={"failover": "FAILOVER_MODE_AUTO"})
+    world.add_volume("files", protection={"failover": "FAILOVER_MODE_MANUAL"})
+    (plan,) = json.loads(world.run("reboot h1 --dry-run -o json").stdout)["hosts"]
+    assert "the tasks that use shop/db stop even after the move, because they require a quorum" in plan["warnings"]
+
+
 @pytest.mark.parametrize("command", ["reboot --all", "retire h1"])
 def test_nothing_changes_without_confirmation(world, command):
     assert "nothing was changed" in world.run(command).stderr
