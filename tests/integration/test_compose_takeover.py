@@ -133,12 +133,13 @@ def test_wiki_is_handed_back_and_taken_over_again(shell, compose):  # noqa: F811
         services:
           db:
             <<: {{image: "{IMAGE}", command: sleep 999, network_mode: none, {QUICK}}}
-            volumes: ["data:/data", "./files:/files", "/cache"]
+            volumes: ["data:/data", "./files:/files", "./db:/db", "/cache"]
         volumes: {{data: }}
         """,
     )
     shell.write("files/deleted", "")
-    append = "for path in /data /files /cache; do echo $0 >> $path/rows; done; cat /data/rows /files/rows /cache/rows"
+    shell.write("db/aria_log_control", "")
+    append = "for path in /data /files /db /cache; do echo $0 >> $path/rows; cat $path/rows; done"
     shell.compose("up", "-d")
     shell.compose("exec", "db", "sh", "-c", f"rm /files/deleted; chown 70:71 /data; {append}", "first")
     shell.write("files/draft", "")
@@ -147,9 +148,12 @@ def test_wiki_is_handed_back_and_taken_over_again(shell, compose):  # noqa: F811
     assert sorted(path.name for path in (shell.folder / "files").iterdir()) == ["draft", "rows"]
     docker_compose("up", "-d")
     read = docker_compose("exec", "-T", "db", "sh", "-c", f"stat -c %u:%g /data; {append}", "second")
-    assert read.split() == ["70:71", *["first", "second"] * 3]
+    assert read.split() == ["70:71", *["first", "second"] * 4]
 
     assert "was handed back" in shell.compose("up", "-d", "--yes", code=5).stderr
-    assert "is kept as a copy" in shell.compose("up", "-d", "--take-over").stderr
+    output = shell.compose("up", "-d", "--take-over").stderr
+    assert "is kept as a copy" in output
+    assert "is not sent" not in output
+    assert "keeps its own" not in output
     read = shell.compose("exec", "db", "sh", "-c", append, "third").stdout
-    assert read.split() == ["first", "second", "third"] * 3
+    assert read.split() == ["first", "second", "third"] * 4

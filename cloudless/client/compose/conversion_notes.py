@@ -15,13 +15,14 @@ from cloudless.core.text.folder_names import find_folder_path
 from cloudless.core.volumes.folder_sync import ROOT
 
 
-def report_conversion_notes(conversion: Conversion) -> None:
+def report_conversion_notes(conversion: Conversion, *, is_handed_back: bool = False) -> None:
+    """After a hand-back, the user chooses between the local databases and the cluster's, so they get no note."""
     for note in list_conversion_notes(conversion):
         report(f"note: {note}")
     folders = conversion.prerequisites.folders.values()
     if sizes := measure_folders(folder for folder in folders if folder.is_new):
         report(f"note: these local paths are copied to the cluster: {format_folders(sizes)}")
-    for folder in folders:
+    for folder in () if is_handed_back else folders:
         for path, kind in folder.databases.items():
             top = find_folder_path(folder.name) or folder.path
             local = escape_controls(top if path == ROOT else f"{top}/{path}")

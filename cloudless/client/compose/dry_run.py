@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes
 from cloudless.client.compose.deployment import Deployment, build_placeholders
+from cloudless.client.compose.hand_back.stored_record import was_handed_back
 from cloudless.client.compose.pending_uploads import list_differences
 from cloudless.client.compose.project_resources import list_outdated, read_values
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
@@ -34,7 +35,7 @@ def dry_run_deployment(
     The changed fields in the plans do not include content that has not been uploaded yet.
     """
     conversion, inventory = deployment.conversion, deployment.inventory
-    report_conversion_notes(conversion)
+    report_conversion_notes(conversion, is_handed_back=was_handed_back(deployment))
     desired = replace(deployment.desired, remove_orphans=remove_orphans)
     review = DeploymentReview(deployment, desired, list(conversion.manifests))
     _report_violations(review.violations)

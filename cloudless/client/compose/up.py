@@ -24,6 +24,7 @@ from cloudless.client.compose.deployed_project import (
     read_deployed_project,
 )
 from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.hand_back.stored_record import was_handed_back
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.placement.service_nodes import predict_image_nodes
@@ -102,7 +103,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     deployment.data_upgrades.is_requested = options.upgrade_data
     if not options.assume_yes:
         offer_bind_mounts(deployment)
-    report_conversion_notes(deployment.conversion)
+    report_conversion_notes(deployment.conversion, is_handed_back=was_handed_back(deployment))
     restore_hostnames(deployment)
     if deployment.safe_releases_note:
         report(f"note: {deployment.safe_releases_note}")
@@ -133,10 +134,11 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
         report(f"removed {_join_names(orphans)}")
     folders = deployment.conversion.prerequisites.folders
     is_migration = takeover is not None and takeover.is_accepted  # An interrupted migration is rolled back.
+    replaces_folders = is_migration and was_handed_back(deployment)  # The volumes get every local file.
     with (
         nullcontext() if is_migration else _report_interruption(deployment),
         takeover.perform(options.timeout_s) if takeover is not None else nullcontext(),
-        report_kept_files(deployment),
+        nullcontext() if replaces_folders else report_kept_files(deployment),
     ):
         deployment.save_record()
         upload_folders(deployment, [folder for name, folder in folders.items() if name in claims])

@@ -19,8 +19,13 @@ from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import DeleteConfigRequest, GetConfigRequest, SetConfigRequest
 
 
+def was_handed_back(deployment: Deployment) -> bool:
+    """Return whether the project had a record when the command started."""
+    return HAND_BACK_CONFIG in deployment.inventory.configs
+
+
 def find_hand_back(deployment: Deployment) -> HandBackRecord | None:
-    return _read_with_revision(deployment)[0] if HAND_BACK_CONFIG in deployment.inventory.configs else None
+    return _read_with_revision(deployment)[0] if was_handed_back(deployment) else None
 
 
 def require_no_hand_back(deployment: Deployment) -> None:
