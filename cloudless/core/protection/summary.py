@@ -8,7 +8,9 @@ from ipaddress import ip_address
 
 from cloudless.core.backups.volumes.placement import list_assignments
 from cloudless.core.cluster.seeds.addresses import is_ip
+from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG
 from cloudless.core.identity.privileges import get_namespace_settings
+from cloudless.core.keys import Kind
 from cloudless.core.model import ExecutorKind, RestartCondition, WorkloadRecord
 from cloudless.core.model.network.encryption import ENFORCING, ON
 from cloudless.core.monitoring.notifications.destinations import is_paused, list_destinations, status_of
@@ -31,6 +33,7 @@ from cloudless.core.protection.outcomes import (
 from cloudless.core.protection.services import list_services, list_unready
 from cloudless.core.protection.standby_plan import KEEP, check_cluster_size, plan_standbys
 from cloudless.core.protection.total_loss import assess_total_loss, assess_upload
+from cloudless.core.secrets import find_secret
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.folder_names import add_folder_paths
 from cloudless.core.volumes.inherited_protection import list_project_workloads
@@ -50,9 +53,12 @@ class ProtectionSummary:
 def summarize_protection(
     view: View, namespace: str, hosts: Iterable[FailureOutcome], voter_count: int, now_ms: int
 ) -> ProtectionSummary:
-    findings = list(_assess_crashes(view, namespace)) or [(YES, "every service restarts automatically")]
+    has_services = bool(list_services(view, namespace))
+    no_risk = "every service restarts automatically" if has_services else "the project runs no service"
+    findings = list(_assess_crashes(view, namespace)) or [(YES, no_risk)]
     crash = build_outcome(CRASH, "Crash of a service", findings)
     gaps = (
+        *_list_hand_back_gaps(view, namespace),
         *_list_standby_gaps(view, namespace, voter_count),
         *_list_backup_gaps(view, namespace, now_ms),
         *list_database_gaps(view, namespace, now_ms),
@@ -81,6 +87,11 @@ def _assess_crashes(view: View, namespace: str) -> Iterator[Finding]:
             yield PARTLY, f"service {record.name} has a restart limit of {policy.max_retries}"
     if unready := list_unready(view, namespace):
         yield UNKNOWN, f"these services are not ready now: {', '.join(unready)}"
+
+
+def _list_hand_back_gaps(view: View, namespace: str) -> Iterator[str]:
+    if find_secret(view, namespace, HAND_BACK_CONFIG, Kind.CONFIG) is not None:
+        yield "the project was handed back to Docker Compose, and what it writes there has no backup or standby"
 
 
 def _list_standby_gaps(view: View, namespace: str, voter_count: int) -> Iterator[str]:

@@ -7,6 +7,7 @@ import pytest
 from cloudless.core import keys, model
 from cloudless.core.backups.recovery.state_backups import is_backup_due
 from cloudless.core.backups.volumes.catalog import list_repositories, repository_key
+from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.protection.host_loss import assess_hosts
 from cloudless.core.reason_codes import ReasonCode
@@ -36,6 +37,15 @@ def test_an_unprotected_project_survives_only_a_crash_and_the_loss_of_other_host
     ]
     for risk in ("data has no automatic failover", "no scheduled backups: data", "problems send no notification"):
         assert risk in " ".join(summary.unprotected)
+
+
+def test_a_project_that_was_handed_back_is_not_reported_as_protected():
+    project = Project()
+    version = model.SecretVersion(number=1, sealed=b"{}", sealed_with="")
+    record = model.ConfigRecord(namespace="default", name=HAND_BACK_CONFIG, versions=(version,))
+    project.put(keys.config("default", HAND_BACK_CONFIG), record)
+    assert project.survives("crash") == "yes: the project runs no service"
+    assert "handed back to Docker Compose" in project.summarize().unprotected[0]
 
 
 def test_a_protected_project_survives_everything_but_dns_is_not_covered():
