@@ -263,8 +263,8 @@ def _warn_about_credentials(settings: CoordinatorSettings | AgentSettings) -> No
     if context := find_cluster_context(settings):
         revoke_command = f"cloudless user remove {context.person}"
         click.echo(
-            f"user {context.person} is still signed in on this host; to revoke the user's access, run this command "
-            f"on another machine: {revoke_command}",
+            f"user {context.person} is still signed in on this host; if the cluster still exists, revoke "
+            f"the user's access with this command on another machine: {revoke_command}",
             err=True,
         )
 

@@ -78,10 +78,9 @@ def build_ambiguity_error(
             "one of these commands:"
         )
     else:
-        summary = (
-            f"cannot {operation} volume {name}: it has {len(candidates)} copies. Select a copy with one of these "
-            "commands:"
-        )
+        includes_volume = any(data.state not in (COPY, DELETED) for data in candidates)
+        copies = f"{len(candidates)} copies{', including the current one' if includes_volume else ''}"
+        summary = f"cannot {operation} volume {name}: it has {copies}. Select a copy with one of these commands:"
     return Conflict(
         "\n".join([summary, *lines]),
         hint=deleted_hint

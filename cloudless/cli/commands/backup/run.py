@@ -29,6 +29,8 @@ def run(volume: str | None, wait: bool, no_wait: bool, wait_timeout: float, requ
     """Back up VOLUME now, or all volumes of the current Compose project.
 
     In a terminal or without VOLUME, the command waits, and fails if a backup fails. In a script, add --wait.
+
+    The backup counts toward retention like a scheduled one, so it can make an earlier backup of the same day expire.
     """
     if wait and no_wait:
         raise click.UsageError("--wait cannot be combined with --no-wait")

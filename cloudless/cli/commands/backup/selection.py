@@ -15,6 +15,7 @@ def selection_options(command: Any) -> Any:
         "--at",
         metavar="TIME",
         help="Use the newest backup up to TIME, such as '2026-03-01 14:30' (UTC), or 2h for two hours ago. "
+        "The whole minute or day that you name is included. "
         "A restore of PostgreSQL also replays its archived log up to TIME.",
     )(command)
 

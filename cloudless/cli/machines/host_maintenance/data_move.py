@@ -158,9 +158,10 @@ class OldCopyDeletion:
         return HostPlan(self._name, [f"Permanently delete {old_copy}, and keep the current data in {current}"])
 
     def run(self) -> tuple[str, str]:
-        if self._location.old_copy:
-            _run_step(self._machine, "--delete-old")
-        return "has no old copy of its data", _CHECK_CLUSTER
+        if not self._location.old_copy:
+            return "has no old copy of its data", _CHECK_CLUSTER
+        _run_step(self._machine, "--delete-old")
+        return f"no longer has an old copy in {self._location.old_copy}", _CHECK_CLUSTER
 
 
 def _run_step(machine: Machine, *arguments: str) -> str:
