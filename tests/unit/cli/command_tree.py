@@ -135,6 +135,8 @@ def start_coordinator():
         rpc_catalog.LIST_WORKLOADS, workload_pb2.ListWorkloadsResponse(workloads=[{"record": {"spec": {}}}])
     )
     coordinator.answer(rpc_catalog.RESTORE_RELEASE, rpc_catalog.RESTORE_RELEASE.response(restored_number=1, number=3))
+    targets = rpc_catalog.LIST_BACKUP_TARGETS.response(targets=[{"name": "web", "paused_until_ms": 1, "is_idle": True}])
+    coordinator.answer(rpc_catalog.LIST_BACKUP_TARGETS, targets)
     maintenance = rpc_catalog.GET_MAINTENANCE.response()
 
     def switch_maintenance(request):
