@@ -28,7 +28,7 @@ NOT_RUN = {
     r"cloudless dev ": "manages its own cluster: test_dev_cluster",
     r"(coordinator|agent) (run|install|uninstall)": "starts a server or changes the host",
     r"cluster (bootstrap|join|leave|recover|replace|remove)|node (add|remove)": "changes the cluster's membership",
-    r"cloudless (cluster create|upgrade|node (reboot|retire))": "needs hosts with SSH: the site scorecard",
+    r"cloudless (cluster create|upgrade|node (reboot|retire|move-data))": "needs hosts with SSH: the site scorecard",
     r" (login|logout|whoami|context|token|credential|identity|user|ca) ?": "needs authenticated users: test_tls",
     r"--data-dir|--preflight|cluster debug|upgrade": "inspects a host",
     r"node cordon h1 h2 h3": "would leave no node for the tasks of the other commands",
