@@ -24,6 +24,7 @@ from cloudless.adapters.host.untrusted_archive import unpack_untrusted
 from cloudless.agent.api.data_paths import check_paths
 from cloudless.agent.api.databases import search_directory, search_host_path
 from cloudless.agent.api.volume_profiles import profile_volumes
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import CLAIM_DATA, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
@@ -209,7 +210,7 @@ class AgentVolumes:
         except OSError as error:
             raise TemporaryError(f"volume {volume.name} cannot be written: {error.strerror or error}") from error
         finally:
-            await asyncio.to_thread(shutil.rmtree, staging_dir, ignore_errors=True)
+            await run_to_completion(asyncio.to_thread(shutil.rmtree, staging_dir, ignore_errors=True))
 
     async def _read_parts(self, requests: AsyncIterator[pb.VolumePart]) -> AsyncIterator[bytes]:
         """Yield the chunks of an incoming volume. Free disk space is checked during the transfer, and the checksum is

@@ -20,6 +20,7 @@ from cloudless.adapters.docker import DockerExecutor
 from cloudless.adapters.host import tree_copy
 from cloudless.adapters.host.safe_paths import open_beneath
 from cloudless.agent.backups.command_types import CommandRequest, CommandResult, OutputTail
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.volumes import STAGING_PREFIX
 from cloudless.core.model import Volume
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
@@ -135,7 +136,7 @@ class _ContainerMounts:
             await self._docker.fill(self._start, Volume(name="image", mount_path=mount_path), staging / "image")
             await asyncio.to_thread(tree_copy.install, staging / "image", top, path)
         finally:
-            await asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True)
+            await run_to_completion(asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True))
 
     def _add(self, mount_path: str, source: Path | None, *, read_only: bool = False) -> None:
         """A mount without a source is a temporary Docker volume."""

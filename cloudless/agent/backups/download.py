@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +30,7 @@ from cloudless.agent.backups.restored_tree import create_empty, move_tree, requi
 from cloudless.agent.backups.snapshot_commands import Dump, SnapshotCommands
 from cloudless.agent.backups.snapshot_reader import SnapshotReader
 from cloudless.agent.backups.space_monitor import abort_if_disk_fills
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.core.backups.volumes.presets import PRESETS, is_dump
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
@@ -91,7 +92,7 @@ class SnapshotDownloader:
                     if is_dump(tags.method) and not (request.allow_dump_file or _can_load(source, tags)):
                         raise _build_load_error(tags)
                     restored = await self._stage(source, reader, tags, progress, is_test=False)
-            await _finish(self._install(volume, restored, staging.with_name(f"{staging.name}.complete")))
+            await run_to_completion(self._install(volume, restored, staging.with_name(f"{staging.name}.complete")))
             return pb.RestoredSnapshot(file_count=tags.file_count, size_bytes=tags.size_bytes)
 
     async def upgrade(
@@ -110,7 +111,7 @@ class SnapshotDownloader:
                     tree = await convert_data(programs, request, settings, copy, space, progress)
             converted = _Restored(tree, is_claim(volume.name))
             if not request.is_rehearsal:
-                await _finish(self._install(volume, converted, staging.with_name(f"{staging.name}.complete")))
+                await run_to_completion(self._install(volume, converted, staging.with_name(f"{staging.name}.complete")))
         return pb.UpgradeDataResponse.Result(duration_s=time.monotonic() - started_s)
 
     @asynccontextmanager
@@ -119,7 +120,7 @@ class SnapshotDownloader:
         try:
             yield staging
         finally:
-            await _finish(_remove(staging))
+            await run_to_completion(_remove(staging))
 
     @asynccontextmanager
     async def _open_reader(
@@ -234,12 +235,3 @@ async def _remove(staging: Path) -> None:
         await asyncio.to_thread(remove_tree, staging)
     except OSError as error:
         logger.warning("cannot delete the staging directory {}: {}", staging, error)
-
-
-async def _finish(step: Awaitable[None]) -> None:
-    """Complete a step even if the operation is canceled, because cancellation would not stop the step's threads."""
-    task = asyncio.ensure_future(step)
-    try:
-        await asyncio.shield(task)
-    finally:
-        await asyncio.wait({task})

@@ -121,6 +121,24 @@ async def test_a_copy_that_is_cut_off_changed_or_unwanted_leaves_nothing(tmp_pat
     assert target.ids() == [] == target.directories()
 
 
+async def test_a_cancellation_after_a_failed_copy_does_not_skip_the_cleanup(tmp_path, monkeypatch):
+    source = await (await Node(tmp_path / "a").begin()).make_volume()
+    target, to_thread = await Node(tmp_path / "b").begin(), asyncio.to_thread
+
+    async def cancel_while_queued(function, *arguments, **options):
+        if function is shutil.rmtree:
+            receiving.cancel()
+            await asyncio.sleep(0.01)
+        return await to_thread(function, *arguments, **options)
+
+    monkeypatch.setattr(asyncio, "to_thread", cancel_while_queued)
+    corrupted = parts_of(source, lambda part: pb.VolumePart(sha256=b"wrong") if part.sha256 else part)
+    receiving = asyncio.create_task(target.receive(corrupted))
+    with pytest.raises(asyncio.CancelledError):
+        await receiving
+    assert target.directories() == []
+
+
 async def test_a_copy_that_is_given_up_as_it_becomes_whole_goes(tmp_path, monkeypatch):
     source = await (await Node(tmp_path / "a").begin()).make_volume()
     target = await Node(tmp_path / "b").begin()

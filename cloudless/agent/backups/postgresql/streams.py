@@ -18,6 +18,7 @@ from cloudless.agent.backups.postgresql.programs import ProgramRunner
 from cloudless.agent.backups.postgresql.receiver import OpenRelay, WalReceiver
 from cloudless.agent.backups.postgresql.replay import find_last_commit_ms, replay_log
 from cloudless.agent.backups.postgresql.spool import Spool
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.wal.batches import BATCH_DIRECTORY, format_batch_tags, parse_batch
 from cloudless.core.backups.wal.segments import shift_segment
@@ -152,4 +153,4 @@ async def _stage(spool: Spool, purpose: str, start: str = "") -> AsyncIterator[t
         await asyncio.to_thread(staging.mkdir)
         yield staging / BATCH_DIRECTORY, await asyncio.to_thread(spool.stage, staging / BATCH_DIRECTORY, start)
     finally:
-        await asyncio.to_thread(remove_tree, staging)
+        await run_to_completion(asyncio.to_thread(remove_tree, staging))

@@ -25,8 +25,9 @@ from cloudless.adapters.host.tar_stream import measure
 from cloudless.adapters.volume_backups.staging_copy import StagingCopy, start_copy
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.backups.writers import mounts_volume
-from cloudless.agent.standbys.pool.volume_operations import VolumeOperations, run_to_completion
+from cloudless.agent.standbys.pool.volume_operations import VolumeOperations
 from cloudless.agent.standbys.pool.volume_pool import VolumePool
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.pool_layout import link_subvolume
 from cloudless.agent.state.volumes import STAGING_PREFIX, VolumeStore, volume_path
 from cloudless.agent.tasks.runner import TaskRunner

@@ -12,8 +12,9 @@ from cloudless.adapters.btrfs.subvolumes import create_snapshot, delete_subvolum
 from cloudless.adapters.volume_backups.tree_sync import remove_tree
 from cloudless.agent.standbys.pool.clone_replay import Replay, replay_onto_clone
 from cloudless.agent.standbys.pool.conversion import VolumeConverter
-from cloudless.agent.standbys.pool.volume_operations import VolumeOperations, run_to_completion
+from cloudless.agent.standbys.pool.volume_operations import VolumeOperations
 from cloudless.agent.standbys.pool.volume_pool import VolumePool
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.pool_layout import CONTENT, link_subvolume
 from cloudless.agent.state.volumes import CLAIM_DATA, STAGING_PREFIX, VolumeStore, volume_path
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState

@@ -1,11 +1,10 @@
-"""Serialize the pool's operations on each volume, and protect their critical steps from cancellation."""
+"""Serialize the pool's operations on each volume."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager, suppress
-from typing import Any
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from weakref import WeakValueDictionary
 
 from cloudless.errors import TemporaryError
@@ -27,14 +26,3 @@ class VolumeOperations:
                     f"cannot store the volume in the node's pool: {error.strerror or error}",
                     hint="check the disk and the kernel log (`dmesg`) on the node",
                 ) from error
-
-
-async def run_to_completion(step: Coroutine[Any, Any, None]) -> None:
-    """Delay a cancellation until the step has finished, so that the caller holds its locks until then."""
-    task = asyncio.create_task(step)
-    try:
-        await asyncio.shield(task)
-    finally:
-        while not task.done():
-            with suppress(asyncio.CancelledError):
-                await asyncio.wait({task})

@@ -17,10 +17,10 @@ from weakref import WeakValueDictionary
 
 from loguru import logger
 
-from cloudless.agent.standbys.pool.volume_operations import run_to_completion
 from cloudless.agent.standbys.pool.volume_pool import VolumePool
 from cloudless.agent.standbys.snapshots import files
 from cloudless.agent.standbys.snapshots.files import StoredSnapshot
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.errors import InsufficientDiskSpace, NotFound
 
 

@@ -19,6 +19,7 @@ from loguru import logger
 
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.adapters.host import tar_stream, tree_copy
+from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, Ledger, Phase
 from cloudless.core.model import Volume
 from cloudless.core.text.quantities import format_mb
@@ -147,4 +148,4 @@ async def _staged(destination: Destination) -> AsyncIterator[Path]:
     try:
         yield destination.staging / "tree"
     finally:
-        await asyncio.to_thread(shutil.rmtree, destination.staging, ignore_errors=True)
+        await run_to_completion(asyncio.to_thread(shutil.rmtree, destination.staging, ignore_errors=True))
