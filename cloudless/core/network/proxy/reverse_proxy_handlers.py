@@ -76,13 +76,17 @@ def build_forwarders(routes: Sequence[ServedRoute], names_port: int) -> Json:
 
 
 def build_subrequest(upstream: str, names_port: int) -> Json:
-    """Return a reverse proxy for short requests that are safe to repeat."""
+    """Return a reverse proxy for short requests that are safe to repeat.
+
+    It must not pool connections. Caddy's handlers share the address to dial within a request, and a pool dials in the
+    background. A late dial would connect to the application, which would then answer the following subrequests.
+    """
     transport = _transport(RouteProtocol.HTTP, names_port)
     return {
         "handler": "reverse_proxy",
         "dynamic_upstreams": _look_up_tasks(upstream, names_port),
         "load_balancing": _RETRIES,
-        "transport": transport | {"keep_alive": _KEEP_ALIVE, "response_header_timeout": "10s"},
+        "transport": transport | {"keep_alive": _NO_KEEP_ALIVE, "response_header_timeout": "10s"},
     }
 
 
