@@ -3,7 +3,7 @@
 To use a cluster from Python, call `cloudless.connect()` or `cloudless.connect_async()`.
 """
 
-__version__ = "0.14.0"
+__version__ = "0.15.0"
 
 
 def __getattr__(name: str) -> object:

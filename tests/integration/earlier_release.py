@@ -36,6 +36,7 @@ COMMITS = {
     "0.11.0": "ad522efcea28b3841efdb88609deee5adaafa4d4",
     "0.12.0": "25e51d7ce3231d51c310557287ce7277b4b8c048",
     "0.13.0": "f50cdf707789988d4553f74c193a4955046e82f8",
+    "0.14.0": "d5a405f8e87cd41a10e472c95dcd21294494a82e",
 }
 """The commit of each release, oldest first.
 

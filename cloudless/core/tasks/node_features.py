@@ -38,7 +38,7 @@ BLOCK_EGRESS = "block-egress"
 """Supported by every node that is not in plain mode. Agents do not report this feature."""
 START = "start-tasks"
 
-FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14")
+FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14", "0.15")
 """The releases that can have manifest fields which an older agent would ignore, up to and including this release."""
 
 

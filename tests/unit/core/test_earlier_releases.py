@@ -53,6 +53,7 @@ ABILITIES = {
     "0.11.0": "fields-of-0.11",
     "0.12.0": "fields-of-0.12",
     "0.13.0": "fields-of-0.13",
+    "0.14.0": "fields-of-0.14",
 }
 """By release: the features that its agents name, beside those that earlier ones do."""
 
