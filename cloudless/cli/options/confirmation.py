@@ -11,9 +11,9 @@ from typing import Any
 import click
 
 from cloudless.cli.options.global_options import current
-from cloudless.errors import UserError
+from cloudless.core.confirmation import build_unconfirmed_error
 
-yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+yes_option = click.option("--yes", "-y", is_flag=True, help="Confirm the requested action without a prompt.")
 
 
 def accepts_yes(command: Any) -> Any:
@@ -26,13 +26,21 @@ def is_interactive() -> bool:
     return sys.stdin.isatty()
 
 
-def confirm_plan(question: str, *, yes: bool) -> None:
-    """Ask once, unless `yes` is set. Raises Abort if the user declines, and UserError if there is no terminal."""
+def confirm_plan(question: str, *, yes: bool, option: str = "--yes") -> None:
+    """Ask once, unless the user has passed `option`, whose value is `yes`.
+
+    Raises Abort if the user declines, and Conflict if there is no terminal.
+    """
     if yes:
         return
     if not is_interactive():
-        raise UserError("nothing was changed, because there is no terminal to confirm the plan", hint="add --yes")
+        raise build_unconfirmed_error(f"stopped, because there is no terminal to ask: {question}", f"add {option}")
     click.confirm(question, abort=True, err=True)
+
+
+def offer(question: str, *, default: bool | None = False) -> bool:
+    """Offer an optional step, without which the command is still safe. Without a terminal, it is declined."""
+    return is_interactive() and click.confirm(question, default=default, err=True)
 
 
 def describe_cluster() -> str:

@@ -26,6 +26,10 @@ class RiskKind(StrEnum):
     DETACHED_DATA = "detached-data"
     NEW_DIRECTORY = "new-directory"
     OTHER_PROJECT = "other-project"
+    DELETED_FILES = "deleted-files"
+    PUBLIC_DATABASE = "public-database"
+    ROUTE_BYPASS = "route-bypass"
+    DRILL = "drill"
 
 
 @dataclass(frozen=True, slots=True)
