@@ -205,3 +205,6 @@ TARGET_MOVES = "0.14"
 """A backup target can be paused, and its new address is verified."""
 HAND_BACK = "0.14"
 """Coordinators start no service of a project that was handed back to Docker Compose."""
+
+SAFE_DEFAULTS = "0.15"
+"""Records include the intent behind a choice that is unsafe by default, such as a port that is open to everyone."""
