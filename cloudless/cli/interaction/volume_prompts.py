@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import click
 
-from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.standby_views import describe_loss
 from cloudless.client.operations.volumes.volume_lookup import inspect_volumes
@@ -32,12 +32,15 @@ _NO_UNDO = (
 )
 
 
-def confirm(prompt: str) -> None:
-    """Show a multi-line confirmation prompt. Raises Abort unless the user confirms."""
+def confirm(prompt: str, *, option: str = "--yes") -> None:
+    """Show a multi-line confirmation prompt, which `option` would have skipped.
+
+    Raises Abort if the user declines, and Conflict if there is no terminal.
+    """
     *details, question = prompt.split("\n")
     for line in details:  # separately, because the terminal guard indents the continuation lines of a write
         click.echo(add_folder_paths(line), err=True)
-    click.confirm(question, abort=True, err=True)
+    confirm_plan(question, yes=False, option=option)
 
 
 def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:

@@ -1,4 +1,4 @@
-"""The `--wait-timeout` option of commands that have a `--wait` flag."""
+"""The options of commands that wait for their result, so that exit code 0 means that the operation has succeeded."""
 
 from __future__ import annotations
 
@@ -10,11 +10,15 @@ import click
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
+def wait_options(default_timeout_s: float) -> Callable[[_Command], _Command]:
+    """Add the parameters `wait`, which is true by default, and `wait_timeout`."""
+    wait_option = click.option(
+        "--wait/--no-wait", default=True, help="Wait for the result (the default), or only start the operation."
+    )
+    return lambda command: wait_option(wait_timeout_option(default_timeout_s)(command))
+
+
 def wait_timeout_option(default_s: float) -> Callable[[_Command], _Command]:
     return click.option(
-        "--wait-timeout",
-        default=default_s,
-        show_default=True,
-        metavar="SECONDS",
-        help="Maximum time to wait with --wait.",
+        "--wait-timeout", default=default_s, show_default=True, metavar="SECONDS", help="Maximum time to wait."
     )
