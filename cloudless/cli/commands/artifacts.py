@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes, is_interactive, yes_option
+from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import DESTINATION, FOLDER, IMAGE
 from cloudless.cli.options.unsupported_options import cluster_wide
+from cloudless.cli.options.waiting import wait_options
 
 if TYPE_CHECKING:
     from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
@@ -43,17 +44,15 @@ def list_outdated(shows_all: bool) -> None:
 @click.argument("tag")
 @click.option("--dry-run", is_flag=True, help="Only show which workloads would change.")
 @click.option("--yes", "-y", is_flag=True, help="Do not prompt for confirmation.")
-@click.option(
-    "--wait-timeout", default=600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for each rollout."
-)
-def update_image(tag: str, dry_run: bool, yes: bool, wait_timeout: float) -> None:
+@wait_options(600.0)
+def update_image(tag: str, dry_run: bool, yes: bool, wait: bool, wait_timeout: float) -> None:
     """Deploy the registry's current digest of TAG, such as postgres:17, to the namespace's workloads that use it.
 
     In a Compose project, this creates a release that you can roll back. The exit code is 10 if a rollout fails.
     """
     from cloudless.cli.interaction import image_updates
 
-    image_updates.update_image(current(), tag, wait_timeout, dry_run=dry_run, assume_yes=yes)
+    image_updates.update_image(current(), tag, wait_timeout if wait else None, dry_run=dry_run, assume_yes=yes)
 
 
 @image.command("notify", cls=Command)
@@ -97,13 +96,13 @@ def list_images() -> None:
 @yes_option
 def delete_images(names: tuple[str, ...], yes: bool) -> None:
     """Delete images from the cluster, including all their versions. An image cannot be deleted while a workload uses
-    it. Unlike `image prune`, this also deletes an image that a rollback or a database's backup needs. In a
-    terminal, it names such backups and asks first.
+    it. Unlike `image prune`, this also deletes an image that a rollback or a database's backup needs. It names such
+    backups and asks first.
     """
     from cloudless.cli.interaction.image_prune import confirm_dependent_backups
 
     targets = ((name, current().namespace or "default", name) for name in names)
-    _delete("image", targets, confirm_dependent_backups if is_interactive() and not yes else None)
+    _delete("image", targets, None if yes else confirm_dependent_backups)
 
 
 @image.command("prune", cls=Command)

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 from cloudless.errors import CloudlessError
 
@@ -64,13 +65,11 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, re
     """
     from cloudless.client.operations.identity.authorities import rotate_authorities
 
-    if hurry and not yes:
-        click.confirm(
-            "Nodes that are offline or older than 0.13 must enroll again. Other users must sign in again. Continue?",
-            abort=True,
-            err=True,
-        )
     if hurry:
+        confirm_plan(
+            "Nodes that are offline or older than 0.13 must enroll again. Other users must sign in again. Continue?",
+            yes=yes,
+        )
         _renew_own_certificate()
     with current().client() as client:
         _show_authorities(
@@ -114,11 +113,10 @@ def key() -> None:
 
 
 @ca.command("rotate-key", cls=Command)
-@click.option("--no-wait", is_flag=True, help="Return immediately. The rotation continues in the background.")
-@click.option("--wait-timeout", default=180.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
+@wait_options(180.0)
 @request_id_option
 @no_names
-def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
+def rotate_key(wait: bool, wait_timeout: float, request_id: str) -> None:
     """Rotate the cluster key without downtime.
 
     The cluster key encrypts secrets, stored credentials and the private keys of the CAs. Rotate it if it was exposed,
@@ -133,7 +131,7 @@ def rotate_key(no_wait: bool, wait_timeout: float, request_id: str) -> None:
     from cloudless.client.operations.identity.cluster_key import describe_key_rotation, rotate_cluster_key
 
     with current().client() as client:
-        response = rotate_cluster_key(client, 0.0 if no_wait else wait_timeout, request_id)
+        response = rotate_cluster_key(client, wait_timeout if wait else 0.0, request_id)
     show_result(current(), f"cluster key: {describe_key_rotation(response)}", to_plain(response))
 
 

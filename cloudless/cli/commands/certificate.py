@@ -13,6 +13,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import CERTIFICATE
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 FILE_BYTES_MAX = 1024 * 1024
@@ -119,7 +120,8 @@ def delete(names: tuple[str, ...], force: bool) -> None:
 
 @certificate.command("renew", cls=Command)
 @click.argument("hosts", type=CERTIFICATE, nargs=-1, required=True)
-def renew(hosts: tuple[str, ...]) -> None:
+@wait_options(300.0)
+def renew(hosts: tuple[str, ...], wait: bool, wait_timeout: float) -> None:
     """Request new certificates for HOSTS now.
 
     Use this command after you correct a DNS record, for example. The rate limits of the certificate authority still
@@ -127,20 +129,23 @@ def renew(hosts: tuple[str, ...]) -> None:
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.operations.network.certificates import renew_certificate
+    from cloudless.client.operations.network.certificates import renew_certificate, wait_renewed
 
     options = current()
     with options.client() as client, defer_errors() as attempt:
+        requested = {}
         for argument in hosts:
             with attempt():
                 namespace, host = options.target(argument) if "/" in argument else (options.namespace, argument)
                 renew_certificate(client, namespace, host)
-                show_done(
-                    options,
-                    "certificate",
-                    argument,
-                    "renewal requested; run `cloudless certificate list` to check the progress",
-                )
+                requested[argument] = namespace, host
+        for argument, (namespace, host) in requested.items():
+            with attempt():
+                status = "renewal requested; run `cloudless certificate list` to check the progress"
+                if wait:
+                    wait_renewed(client, namespace, host, wait_timeout)
+                    status = "renewed"
+                show_done(options, "certificate", argument, status)
 
 
 @certificate.command("root", cls=Command)

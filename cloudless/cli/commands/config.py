@@ -15,6 +15,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import CONFIG
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import no_names
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 
 
@@ -41,8 +42,15 @@ def config() -> None:
     help="Apply the change only if the configuration file is still at revision N.",
 )
 @request_id_option
-def set_(name: str, file: str, no_rollout: bool, if_revision: int, request_id: str) -> None:
-    """Create or update configuration file NAME. Workloads that use it get the new content through a rollout."""
+@wait_options(600.0)
+def set_(
+    name: str, file: str, no_rollout: bool, if_revision: int, request_id: str, wait: bool, wait_timeout: float
+) -> None:
+    """Create or update configuration file NAME. Workloads that use it get the new content through a rollout.
+
+    The exit code is 10 if a rollout fails.
+    """
+    from cloudless.cli.interaction.rollout_waits import follow_rollouts
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.cli.output.secret_view import describe_set
@@ -57,7 +65,9 @@ def set_(name: str, file: str, no_rollout: bool, if_revision: int, request_id: s
         response = set_config(
             client, namespace, name, value, rollout=not no_rollout, request_id=request_id, if_revision=if_revision
         )
-    show_done(options, "config", qualified(namespace, name), describe_set(response, namespace))
+        show_done(options, "config", qualified(namespace, name), describe_set(response, namespace))
+        if wait:
+            follow_rollouts(client, namespace, response.workloads, wait_timeout)
 
 
 @config.command("list", cls=Command)

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING, Any
+
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes, yes_option
+from cloudless.cli.options.confirmation import accepts_yes, confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.secret_input import read_value
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
+from cloudless.cli.options.waiting import wait_options
+
+if TYPE_CHECKING:
+    from cloudless.client.transport.sync_client import Client
 
 SECRET_FILE_BYTES_MAX = 16_384
+_WAIT_TIMEOUT_S = 120.0
 
 
 @click.group(cls=LazyGroup)
@@ -21,78 +28,69 @@ def dns() -> None:
 @dns.command("add", cls=Command)
 @click.argument("zone")
 @click.option(
-    "--provider", required=True, type=click.Choice(("cloudflare", "route53", "rfc2136")), help="The zone's DNS service."
+    "--provider",
+    type=click.Choice(("cloudflare", "route53", "rfc2136")),
+    help="The zone's DNS service. Required for a new zone.",
 )
-@click.option("--projects", required=True, metavar="NAME,…", help="The projects or namespaces that may use the zone.")
-@click.option("--server", default="", metavar="HOST[:PORT]", help="The primary DNS server, for rfc2136.")
+@click.option(
+    "--projects", metavar="NAME,…", help="All projects or namespaces that may use the zone. Required for a new zone."
+)
+@click.option("--server", metavar="HOST[:PORT]", help="The primary DNS server, for rfc2136.")
 @click.option(
     "--key-name",
-    default="",
     metavar="NAME",
     help="The AWS access key ID, or the TSIG key as [ALGORITHM:]NAME. The default algorithm is hmac-sha256.",
 )
 @click.option("--file", "-f", metavar="FILE|-", help="File to read the secret from. Use - for standard input.")
 @click.option(
     "--ttl",
-    type=click.IntRange(1, 3600),
+    "ttl_s",
+    type=click.IntRange(0, 3600),
     metavar="SECONDS",
-    help="The TTL of the records. Default: 30, or 60 for Cloudflare.",
+    help="The TTL of the records. 0 selects the default: 30, or 60 for Cloudflare.",
 )
 @click.option(
     "--propagation",
-    type=click.IntRange(1, 1800),
+    "propagation_s",
+    type=click.IntRange(0, 1800),
     metavar="SECONDS",
-    help="The time until all name servers of the zone have a change. Default: 30, or 60 for Route 53.",
+    help="The time until all name servers of the zone have a change. 0 selects the default: 30, or 60 for Route 53.",
 )
-@click.option("--private", is_flag=True, help="Also publish the private addresses that nodes advertise.")
+@click.option(
+    "--private/--no-private", default=None, help="Also publish the private addresses that nodes advertise. Default: no"
+)
 @yes_option
+@wait_options(_WAIT_TIMEOUT_S)
 @cluster_wide
 def add(
-    zone: str,
-    provider: str,
-    projects: str,
-    server: str,
-    key_name: str,
-    file: str | None,
-    ttl: int | None,
-    propagation: int | None,
-    private: bool,
-    yes: bool,
+    zone: str, projects: str | None, file: str | None, yes: bool, wait: bool, wait_timeout: float, **changes: Any
 ) -> None:
-    """Let the cluster manage records in ZONE, or replace all settings of that zone.
+    """Let the cluster manage records in ZONE, or change the settings of that zone.
 
     The secret is a Cloudflare API token, an AWS secret access key or the secret of a TSIG key. Without --file, you
     enter it at a hidden prompt. It is stored encrypted. Existing records stay unchanged until you adopt them.
 
-    If the zone exists, the command lists the settings that it would drop, and asks in a terminal.
+    The settings that you omit keep their values. The command asks before it removes a project from the zone.
     """
-    from cloudless.cli.interaction.dropped_settings import confirm_dropped_options, list_dropped_zone_options
-    from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.network.public_dns import find_zone, list_updated_zones, require_updated, set_zone
+    from cloudless.client.operations.network.public_dns import find_zone, merge_settings, set_zone
     from cloudless.core.text.encodings import decode_text
     from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
 
-    try:
-        secret = decode_text(read_value(f"Secret for {zone}", file, SECRET_FILE_BYTES_MAX)).strip()
-    except ValueError as error:
-        raise click.UsageError("the secret is not valid UTF-8 or UTF-16") from error
-    settings = DnsZoneSettings(
-        provider=provider,
-        server=server,
-        key_name=key_name,
-        namespaces=projects.replace(",", " ").split(),
-        ttl_s=ttl or 0,
-        propagation_s=propagation or 0,
-        private=private,
-    )
-    options = current()
-    with options.client() as client:
-        if existing := find_zone(client, zone):
-            dropped = list(list_dropped_zone_options(existing.settings, settings))
-            confirm_dropped_options(f"zone {existing.name}", dropped, yes=yes)
+    changes["namespaces"] = None if projects is None else projects.replace(",", " ").split()
+    with current().client() as client:
+        existing = find_zone(client, zone)
+        if existing is None and None in (changes["provider"], projects):
+            raise click.UsageError(f"zone {zone} is new, so --provider and --projects are required")
+        stored = existing.settings if existing else DnsZoneSettings()
+        settings = merge_settings(stored, changes)
+        try:
+            secret = decode_text(read_value(f"Secret for {zone}", file, SECRET_FILE_BYTES_MAX)).strip()
+        except ValueError as error:
+            raise click.UsageError("the secret is not valid UTF-8 or UTF-16") from error
+        if removed := ", ".join(name for name in stored.namespaces if name not in settings.namespaces):
+            confirm_plan(f"--projects omits {removed}. Stop managing their records in zone {zone}?", yes=yes)
         set_zone(client, zone, settings, secret)
-        show_zones(options, zones := list_updated_zones(client))
-    require_updated(zones, zone)
+        _show_result(client, zone, wait_timeout if wait else None)
 
 
 @dns.command("list", cls=Command)
@@ -110,17 +108,26 @@ def list_all() -> None:
 @dns.command("adopt", cls=Command)
 @click.argument("host")
 @accepts_yes
+@wait_options(_WAIT_TIMEOUT_S)
 @cluster_wide
-def adopt(host: str) -> None:
+def adopt(host: str, wait: bool, wait_timeout: float) -> None:
     """Replace the existing A, AAAA or CNAME records of the route HOST with the addresses of the cluster."""
-    from cloudless.cli.output.dns_zones import show_zones
-    from cloudless.client.operations.network.public_dns import adopt_name, list_updated_zones, require_updated
+    from cloudless.client.operations.network.public_dns import adopt_name
 
-    options = current()
-    with options.client() as client:
+    with current().client() as client:
         adopt_name(client, host)
-        show_zones(options, zones := list_updated_zones(client))
-    require_updated(zones, host)
+        _show_result(client, host, wait_timeout if wait else None)
+
+
+def _show_result(client: Client, name: str, wait_timeout_s: float | None) -> None:
+    from cloudless.cli.output.dns_zones import show_zones
+    from cloudless.client.operations.network.public_dns import list_updated_zones, list_zones, require_updated
+
+    if wait_timeout_s is None:
+        return show_zones(current(), list_zones(client))
+    zones = list_updated_zones(client, name, wait_timeout_s)
+    show_zones(current(), zones)
+    require_updated(zones, name)
 
 
 @dns.command("delete", cls=Command)

@@ -7,7 +7,7 @@ from itertools import chain
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
 
@@ -83,12 +83,11 @@ def revoke(kind: str, names: tuple[str, ...], reason: str, rotate: bool, force: 
         raise click.UsageError(
             "--rotate can be used only for coordinators, because only coordinators have the cluster key"
         )
-    if rotate and not yes:
-        click.confirm(
+    if rotate:
+        confirm_plan(
             f"Permanently remove {', '.join(names)} from cluster {describe_cluster()}, "
             "and replace the cluster key and all CAs?",
-            abort=True,
-            err=True,
+            yes=yes,
         )
     with connect_to_other_coordinators(current(), names) if kind == "coordinator" else current().client() as client:
         with defer_errors() as attempt:

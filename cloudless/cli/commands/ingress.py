@@ -90,22 +90,22 @@ def maintenance() -> None:
 
 @maintenance.command("on", cls=Command)
 @_target_argument
-@click.option("--message", default="", metavar="TEXT", help="One line of plain text that the page shows.")
+@click.option("--message", metavar="TEXT", help='One line of plain text that the page shows. Pass "" to clear it.')
 @click.option(
     "--allow-from",
     multiple=True,
     metavar="RANGE",
-    help="IP address or range of clients that still reach the application. Can be repeated.",
+    help='IP address or range of clients that still reach the application. Can be repeated. Pass "" to clear the list.',
 )
 @_wait_timeout_option
 @request_id_option
 def switch_on(
-    target: str | None, message: str, allow_from: tuple[str, ...], wait_timeout: float, request_id: str
+    target: str | None, message: str | None, allow_from: tuple[str, ...], wait_timeout: float, request_id: str
 ) -> None:
     """Answer the requests to a project or a workload with a maintenance page.
 
-    The services keep running, and the page stays through deployments and restarts. Run the command again to replace the
-    message and the addresses. PROJECT defaults to the Compose project in the current directory.
+    The services keep running, and the page stays through deployments and restarts. If you run the command again, the
+    settings that you omit keep their values. PROJECT defaults to the Compose project in the current directory.
 
     Exits with 3 if a reachable proxy has not applied the change in time.
     """
@@ -124,7 +124,7 @@ def switch_on(
                 namespace,
                 workload,
                 message=message,
-                allow_from=allow_from,
+                allow_from=[cidr for cidr in allow_from if cidr] if allow_from else None,
                 timeout_s=wait_timeout,
                 request_id=request_id,
             )

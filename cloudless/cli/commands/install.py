@@ -159,11 +159,11 @@ def install_agent(
 @click.option(
     "--wait-timeout", default=300.0, show_default=True, metavar="SECONDS", help="Maximum time to wait for the drain."
 )
-@accepts_yes
+@click.option("--yes", "-y", is_flag=True, help="Drain the node even if moved tasks will lose their data.")
 @click.pass_context
 @cluster_wide
 @text_only
-def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> None:
+def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float, yes: bool) -> None:
     """Drain this node, then stop and remove the agent service.
 
     The agent's settings, identity, volumes and backups are kept. The private keys of routes and the containers of
@@ -182,7 +182,7 @@ def uninstall_agent(ctx: click.Context, force: bool, wait_timeout: float) -> Non
     assert isinstance(settings, AgentSettings)
     with nullcontext() if force else _use_service_cluster(settings):
         if not force:
-            ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout)
+            ctx.invoke(drain, node_ids=(settings.node_id,), wait=True, wait_timeout=wait_timeout, yes=yes)
         service.uninstall()
         _clean_up_host(settings)
         content_dir = load_record(settings.data_dir).content_dir

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options import confirmation
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.selectors import parse_selector
@@ -104,8 +104,10 @@ def set_(yes: bool, if_revision: int, request_id: str, **params: Any) -> None:
         raise click.UsageError("no settings were specified; run `cloudless network set --help` to list them")
     options, readdress = current(), yes
     with options.client() as client:
-        if not yes and sys.stdin.isatty() and requires_readdressing(client, changes):
-            readdress = click.confirm(_READDRESS_PROMPT, abort=True, err=True)
+        # Without a terminal, the coordinator refuses the change unless there are no services.
+        if not yes and confirmation.is_interactive() and requires_readdressing(client, changes):
+            confirmation.confirm_plan(_READDRESS_PROMPT, yes=yes)
+            readdress = True
         response = configure_network(
             client, changes, readdress=readdress, request_id=request_id, if_revision=if_revision
         )

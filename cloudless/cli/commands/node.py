@@ -13,7 +13,7 @@ from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE
 from cloudless.cli.options.unsupported_options import cluster_wide
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 
 if TYPE_CHECKING:
@@ -265,10 +265,9 @@ def uncordon(node_ids: tuple[str, ...], if_revision: int, request_id: str) -> No
     "--deadline",
     default="",
     metavar="DURATION",
-    help="Stop any remaining tasks after this duration, such as 10m.",
+    help="Stop any remaining tasks after this duration, such as 10m. The duration is added to --wait-timeout.",
 )
-@click.option("--wait", is_flag=True, help="Wait until no tasks remain on the nodes.")
-@wait_timeout_option(300.0)
+@wait_options(300.0)
 @click.option("--dry-run", is_flag=True, help="Show where the tasks and volumes would move, and change nothing.")
 @click.option(
     "--yes", "-y", is_flag=True, help="Do not ask for confirmation, even if moved tasks will lose their data."
@@ -309,7 +308,7 @@ def drain(
         update = partial(drain_node, deadline_s=deadline_s, request_id=request_id, if_revision=if_revision)
         draining = _update_each(client, attempt, node_ids, "draining", update, has_deadline=bool(deadline_s))
         for node_id, response in draining.items() if wait else ():
-            wait_drained(client, node_id, wait_timeout)
+            wait_drained(client, node_id, deadline_s + wait_timeout)
             show_done(current(), "node", node_id, "drained")
             warn_stopped(client, node_id, response.bound_tasks)
 
@@ -346,8 +345,8 @@ def _parse_deadline(text: str) -> float:
 def remove(node_ids: tuple[str, ...], yes: bool, if_revision: int, request_id: str, dry_run: bool) -> None:
     """Remove nodes from the cluster. Their agents must be stopped.
 
-    The tasks on NODE_IDS are replaced, except that a task whose volume is on a removed node waits for that node. In a
-    terminal, the command asks for confirmation.
+    The tasks on NODE_IDS are replaced, except that a task whose volume is on a removed node waits for that node. The
+    command asks for confirmation if a node stores volumes or backups.
 
     A node is added again when its agent starts. To prevent this, run `cloudless identity revoke agent NODE_ID`.
     """

@@ -9,6 +9,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import SECRET
 from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
@@ -34,8 +35,15 @@ def secret() -> None:
 )
 @if_revision_option("secret")
 @request_id_option
-def set_(name: str, file: str | None, no_rollout: bool, if_revision: int, request_id: str) -> None:
-    """Create or update secret NAME. Workloads that use the secret receive the new value through a rollout."""
+@wait_options(600.0)
+def set_(
+    name: str, file: str | None, no_rollout: bool, if_revision: int, request_id: str, wait: bool, wait_timeout: float
+) -> None:
+    """Create or update secret NAME. Workloads that use the secret receive the new value through a rollout.
+
+    The exit code is 10 if a rollout fails.
+    """
+    from cloudless.cli.interaction.rollout_waits import follow_rollouts
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.cli.output.secret_view import describe_set
@@ -50,7 +58,9 @@ def set_(name: str, file: str | None, no_rollout: bool, if_revision: int, reques
         response = set_secret(
             client, namespace, name, value, rollout=not no_rollout, request_id=request_id, if_revision=if_revision
         )
-    show_done(options, "secret", qualified(namespace, name), describe_set(response, namespace))
+        show_done(options, "secret", qualified(namespace, name), describe_set(response, namespace))
+        if wait:
+            follow_rollouts(client, namespace, response.workloads, wait_timeout)
 
 
 @secret.command("list", cls=Command)

@@ -13,6 +13,7 @@ from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options, pop_time_range
 from cloudless.cli.options.name_completion import NODE, TASK, WORKLOAD
 from cloudless.cli.options.unsupported_options import text_only
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
@@ -176,21 +177,10 @@ def logs(task_id: str, **log_params: Any) -> None:
         print_logs(client, request)
 
 
-def _action_options(command: Callable[..., None]) -> Callable[..., None]:
-    wait = click.option("--wait/--no-wait", default=True, help="Wait until the operation is complete. Default: wait.")
-    limit = click.option(
-        "--wait-timeout",
-        default=_WAIT_TIMEOUT_S,
-        show_default=True,
-        metavar="SECONDS",
-        help="Maximum time to wait for each task.",
-    )
-    return request_id_option(wait(limit(command)))
-
-
 @task.command("restart", cls=Command)
 @click.argument("task_ids", type=TASK, nargs=-1, required=True, metavar="TASK_ID…")
-@_action_options
+@request_id_option
+@wait_options(_WAIT_TIMEOUT_S)
 def restart(task_ids: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
     """Restart tasks in place, one at a time.
 
@@ -204,7 +194,8 @@ def restart(task_ids: tuple[str, ...], request_id: str, wait: bool, wait_timeout
 
 @task.command("stop", cls=Command)
 @click.argument("task_ids", type=TASK, nargs=-1, required=True, metavar="TASK_ID…")
-@_action_options
+@request_id_option
+@wait_options(_WAIT_TIMEOUT_S)
 @accepts_yes
 def stop(task_ids: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
     """Stop tasks, one at a time.

@@ -11,8 +11,7 @@ import click
 from cloudless.cli.commands.protect.cleanup import cleanup
 from cloudless.cli.commands.volumes import volume_clone, volume_protection, volume_undo
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options import confirmation
-from cloudless.cli.options.confirmation import accepts_yes, yes_option
+from cloudless.cli.options.confirmation import accepts_yes, confirm_plan, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
@@ -23,6 +22,7 @@ from cloudless.cli.options.volume_names import (
     resolve_volume,
     resolve_with_prompt,
 )
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 from cloudless.errors import Denied, InvalidSpec, NotFound
 
@@ -178,8 +178,8 @@ def export(name: str, destination: str, volume_id: str, freeze_timeout: float, y
     namespace, name = resolve_volume(name, exact=yes and Path(destination).is_file())
     if to_stdout and sys.stdout.isatty():
         raise click.UsageError("cannot write an archive to a terminal; redirect the output, or specify a file")
-    if not to_stdout and not yes and Path(destination).is_file():
-        click.confirm(f"Replace the file {destination}?", abort=True, err=True)
+    if not to_stdout and Path(destination).is_file():
+        confirm_plan(f"Replace the file {destination}?", yes=yes)
     output = nullcontext(echo_bytes) if to_stdout else create_archive(Path(destination))
     with options.client() as client, output as write:
         summary = export_volume(client, namespace, name, write, volume_id=volume_id, freeze_timeout_s=freeze_timeout)
@@ -193,10 +193,7 @@ def export(name: str, destination: str, volume_id: str, freeze_timeout: float, y
 @click.argument("name", type=VOLUME)
 @click.option("--to", "node_id", type=NODE, default="", metavar="NODE", help="Node to move the volume to.")
 @click.option("--cancel", is_flag=True, help="Cancel a move in progress and keep the volume on its current node.")
-@click.option("--wait", is_flag=True, help="Wait until the move is complete.")
-@click.option(
-    "--wait-timeout", default=3600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait with --wait."
-)
+@wait_options(3600.0)
 @request_id_option
 @if_revision_option("volume")
 @dry_run_option
@@ -290,10 +287,9 @@ def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, 
 
     options = current()
     namespace, name = resolve_with_prompt(name, yes=yes)
-    may_prompt = not (yes or node_id or volume_id) and confirmation.is_interactive()
     with options.client() as client:
         current_data, copies = find_replaced(client, namespace, name)
-        if current_data is not None and len(copies) == 1 and may_prompt:
+        if current_data is not None and len(copies) == 1 and not (yes or node_id or volume_id):
             question = "Replace the volume's current data with the copy listed above?"
             confirm(build_prompt(client, [current_data, *copies], question))
         adopted = adopt_volume(
@@ -319,9 +315,12 @@ def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, 
 @volume.command("release", cls=Command)
 @click.argument("name", type=VOLUME)
 @yes_option
+@click.option(
+    "--host-is-off", is_flag=True, help="For a volume on a network drive, confirm that its task's host is powered off."
+)
 @request_id_option
 @if_revision_option("volume")
-def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
+def release(name: str, yes: bool, host_is_off: bool, if_revision: int, request_id: str) -> None:
     """Detach volume NAME from a node that is permanently lost. The next task starts with an empty volume.
 
     The next task can start on any node. No data is deleted: if the node comes back, you can recover the data with
@@ -330,7 +329,7 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     A volume on a network drive keeps its data. Release such a volume only when the unresponsive node is powered off, so
     that its task can no longer write to the drive.
     """
-    from cloudless.cli.interaction.volume_prompts import build_prompt, confirm, describe_refill, describe_remaining_data
+    from cloudless.cli.interaction.volume_prompts import confirm_release
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.volumes.volume_lifecycle import release_volume
@@ -339,22 +338,9 @@ def release(name: str, yes: bool, if_revision: int, request_id: str) -> None:
     options = current()
     namespace, name = resolve_if_attended(name, yes=yes)
     with options.client() as client:
-        if not yes:
+        if not (yes and host_is_off):
             response = get_volume(client, namespace, name, read=options.read())
-            existing, note = response.volume, describe_remaining_data(response)
-            question = f"Recreate volume {qualified(namespace, name)} without its data? {note}".rstrip()
-            question = f"{describe_refill(name)}\n{question}".lstrip()
-            if existing.last_backup_at_ms:
-                command = f"cloudless backup restore {qualified(namespace, name)}"
-                question = f"The volume has a backup. To use the backup instead, run `{command}`.\n{question}"
-            if existing.drive:
-                question = (
-                    f"Is {f'node {existing.node_id}' if existing.node_id else 'the node of its task'} powered off? "
-                    f"If the node is still running, its task and a new task may both write to {existing.drive} and "
-                    "corrupt the data."
-                )
-            # Without a record there are only copies, which remain.
-            confirm(build_prompt(client, [existing] if existing.name else [], question))
+            confirm_release(client, response, qualified(namespace, name), yes=yes, host_is_off=host_is_off)
         release_volume(client, namespace, name, request_id=request_id, if_revision=if_revision)
     show_done(options, "volume", qualified(namespace, name), "released")
 

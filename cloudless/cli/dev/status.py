@@ -96,7 +96,7 @@ def next_steps(table: ProcessTable) -> str:
     if replicas:
         lines += [f"  curl http://{replicas[0]}/   # send a request to a replica"]
     else:
-        lines += ["  cloudless workload apply -f example:hello --wait"]
+        lines += ["  cloudless workload apply -f example:hello"]
     leader = "$(cloudless cluster leader -o name | cut -d/ -f2)"
     lines += [
         f"  {layout.command(f'kill {leader} --etcd')}   # kill the leader; restart it with `dev start NAME`",

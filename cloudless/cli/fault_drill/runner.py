@@ -94,7 +94,7 @@ async def _require_healthy(client: AsyncClient, health: HealthChecker, workload:
     except NotFound as error:
         raise NotFound(
             f"the drill cannot find the workload that it should monitor: {error.message}",
-            hint="run `cloudless workload apply -f example:hello --wait`, or select another workload with --workload",
+            hint="run `cloudless workload apply -f example:hello`, or select another workload with --workload",
         ) from error
 
 

@@ -158,7 +158,7 @@ def _sign_out(context: Context, previous: str) -> None:
 
 
 def _not_signed_in_error(settings: CoordinatorSettings | AgentSettings) -> Denied:
-    command = "cluster leave" if isinstance(settings, CoordinatorSettings) else "node drain --wait"
+    command = "cluster leave" if isinstance(settings, CoordinatorSettings) else "node drain"
     return Denied(
         "you are not signed in to the cluster that this host belongs to",
         hint=f"first run `cloudless {command} {settings.node_id}` on a signed-in machine to take this host out "

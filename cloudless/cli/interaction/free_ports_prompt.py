@@ -48,7 +48,7 @@ def offer_free_ports(client: Client, ports: Sequence[int]) -> bool:
         return False
     click.echo(f"The project publishes port {', '.join(map(str, ports))}, which the coordinators use.", err=True)
     show_notice(common_ports.plan_free_ports(client))
-    if not click.confirm("Free the ports?", err=True):
+    if not confirmation.offer("Free the ports?"):
         return False
     common_ports.free_ports(client)
     return True

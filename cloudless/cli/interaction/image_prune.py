@@ -8,7 +8,7 @@ import click
 
 from cloudless.cli.interaction.batch_errors import defer_errors
 from cloudless.cli.options.client_options import Options
-from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.artifact_view import IMAGES
 from cloudless.cli.output.formats import show_list
@@ -63,13 +63,13 @@ def prune_releases(options: Options, count: int, older_than_s: int, *, dry_run: 
 
 
 def confirm_dependent_backups(client: Client, namespace: str, name: str) -> None:
-    """Ask before an image that a backup needs is deleted. Raises Abort."""
+    """Ask before an image that a backup needs is deleted. Raises Abort or Conflict."""
     if not (backups := list_dependent_backups(client, namespace, name)):
         return
     click.echo(f"These backups were written by image {name}, and may not be restorable without it:", err=True)
     for backup in backups:
         click.echo(f"  {backup}", err=True)
-    click.confirm(f"Permanently delete image {name} from cluster {describe_cluster()}?", abort=True, err=True)
+    confirm_plan(f"Permanently delete image {name} from cluster {describe_cluster()}?", yes=False)
 
 
 def _identify(image: Artifact) -> tuple[str, str, str]:
@@ -82,7 +82,7 @@ def _confirm_deletion(images: Sequence[Artifact], consequence: str = "") -> None
         details = f"{shorten_digest(image.digest)}, {format_size(image.size_bytes)}, pushed {age} ago"
         click.echo(f"{image.name} in namespace {image.namespace} ({details})", err=True)
     question = f"Permanently delete {_count_images(images)} from cluster {describe_cluster()}{consequence}?"
-    click.confirm(question, abort=True, err=True)
+    confirm_plan(question, yes=False)
 
 
 def _delete_images(

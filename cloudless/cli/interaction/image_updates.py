@@ -9,7 +9,7 @@ from contextlib import nullcontext
 import click
 
 from cloudless.cli.options.client_options import Options
-from cloudless.cli.options.confirmation import describe_cluster
+from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.options.durations import format_age
 from cloudless.cli.output.formats import Column, Listing, show_list, show_result
 from cloudless.cli.output.object_views import now_ms
@@ -18,7 +18,7 @@ from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.releases.history import suggest_rollback
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.operations.workloads.image_updates import check_images, deploy_update, plan_update
-from cloudless.client.operations.workloads.rollouts import wait_rolled_out
+from cloudless.client.operations.workloads.rollouts import AWAITING_PROMOTION, wait_rolled_out
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import shorten_digest
 from cloudless.core.compose.plan.steps import StartupPlan
@@ -51,7 +51,10 @@ def show_outdated(options: Options, *, shows_all: bool) -> None:
         _show_advice(images)
 
 
-def update_image(options: Options, image: str, wait_timeout_s: float, *, dry_run: bool, assume_yes: bool) -> None:
+def update_image(
+    options: Options, image: str, wait_timeout_s: float | None, *, dry_run: bool, assume_yes: bool
+) -> None:
+    """Without `wait_timeout_s`, the rollouts are only started."""
     namespace = options.namespace or "default"
     with options.client() as client:
         plan = plan_update(client, namespace, image)
@@ -59,13 +62,14 @@ def update_image(options: Options, image: str, wait_timeout_s: float, *, dry_run
         if dry_run or not plan.plans:
             _show_outcome(options, image, plan, "would be updated (dry run)" if plan.plans else "is current")
             return
-        if not assume_yes:
-            click.confirm(f"Deploy this update to cluster {describe_cluster()}?", abort=True, err=True)
+        confirm_plan(f"Deploy this update to cluster {describe_cluster()}?", yes=assume_yes)
         result = deploy_update(client, namespace, image, plan)
         if result.release_too_large:
             click.echo(f"warning: release {result.release} is too large to store and cannot be restored", err=True)
-        _wait_for_workloads(client, namespace, result, wait_timeout_s)
-    _show_outcome(options, image, result, f"updated in release {result.release}" if result.release else "updated")
+        if wait_timeout_s is not None:
+            _wait_for_workloads(client, namespace, result, wait_timeout_s)
+    outcome = "is being updated" if wait_timeout_s is None else "updated"
+    _show_outcome(options, image, result, f"{outcome} in release {result.release}" if result.release else outcome)
 
 
 def _show_advice(images: Sequence[DeployedImage]) -> None:
@@ -93,7 +97,7 @@ def _wait_for_workloads(client: Client, namespace: str, result: UpdateImageRespo
             wait.run(read_observed_project(client, namespace), StartupPlan())
     with suggest_rollback(client, namespace) if result.release else nullcontext():
         for name, generation in sorted(result.generations.items()):
-            summary = wait_rolled_out(client, namespace, name, timeout_s, generation)
+            summary = wait_rolled_out(client, namespace, name, timeout_s, generation, until=(AWAITING_PROMOTION,))
             click.echo(f"{namespace}/{name}: {summary}", err=True)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
-from cloudless.cli.options import confirmation
 from cloudless.client.operations.node_drain import list_drain_warnings
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
@@ -22,16 +21,11 @@ def list_stranded_volumes(client: Client, node_id: str) -> list[str]:
 
 
 def confirm_drain(client: Client, node_id: str, *, assume_yes: bool) -> None:
-    """Warn about tasks that would lose access to their data if the node were drained.
-
-    Ask for confirmation if stdin is a terminal.
-
-    Raises Abort if the user declines.
-    """
+    """Ask for confirmation if the drain would restart tasks without their data. Raises Abort or Conflict."""
     warnings = list_drain_warnings(client, node_id)
     for warning in warnings:
         warn(f"node/{node_id}: {warning}")
-    if warnings and not assume_yes and confirmation.is_interactive():
+    if warnings and not assume_yes:
         confirm(build_prompt(client, [], f"Drain node {node_id} and restart these tasks without their data?"))
 
 
@@ -48,8 +42,8 @@ def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> No
 
 
 def confirm_removal(client: Client, node_id: str, volumes: Sequence[PersistentVolume], backups: Sequence[str]) -> None:
-    """In a terminal, ask for confirmation before removing a node that has volumes or backups."""
-    if confirmation.is_interactive() and (volumes or backups):
+    """Ask for confirmation before removing a node that has volumes or backups. Raises Abort or Conflict."""
+    if volumes or backups:
         copy = "current copy" if any(map(has_backup_elsewhere, volumes)) else "copy"
         losses = [f"has the only {copy} of this data"] if volumes else []
         losses += [f"stores backups of {', '.join(backups)}"] if backups else []

@@ -128,14 +128,43 @@ def _describe_volume(volume: PersistentVolume, details: VolumeDetails) -> str:
     return f"{volume.name} ({describe_data(volume, now_ms())}): {size}" if volume.state else f"{volume.name}: {size}"
 
 
-def confirm_failover(client: Client, plan: FailOverVolumeResponse) -> bool:
-    """Ask whether to fail over, or raise Abort. Return whether the user also confirmed that the old host is off."""
-    question = f"Fail over to node {plan.to_node_id}?"
-    if plan.needs_confirmation:
-        question = (
+def confirm_failover(client: Client, plan: FailOverVolumeResponse, *, yes: bool, host_is_off: bool) -> bool:
+    """Ask what the options have not answered, and return whether the old host is confirmed to be off.
+
+    Raises Abort or Conflict.
+    """
+    if plan.needs_confirmation and not host_is_off:
+        lines = [
+            *describe_loss(plan),
             f"The cluster cannot stop the tasks on node {plan.from_node_id}. If the host is still running, two "
-            f"servers will accept writes.\nIs node {plan.from_node_id} powered off, and do you want to fail over to "
-            f"node {plan.to_node_id}?"
+            "servers will accept writes.",
+            f"Is node {plan.from_node_id} powered off, and do you want to fail over to node {plan.to_node_id}?",
+        ]
+        option = "--host-is-off" if yes else "--yes --host-is-off"
+        confirm(build_prompt(client, plan.volumes, "\n".join(lines)), option=option)
+        return True
+    if not yes:
+        lines = [*describe_loss(plan), f"Fail over to node {plan.to_node_id}?"]
+        confirm(build_prompt(client, plan.volumes, "\n".join(lines)))
+    return host_is_off
+
+
+def confirm_release(client: Client, response: GetVolumeResponse, name: str, *, yes: bool, host_is_off: bool) -> None:
+    """Ask what the options have not answered. `name` includes the namespace. Raises Abort or Conflict."""
+    volume = response.volume
+    if volume.drive and not host_is_off:
+        node = f"node {volume.node_id}" if volume.node_id else "the node of its task"
+        question = (
+            f"Is {node} powered off? If the node is still running, its task and a new task may both write to "
+            f"{volume.drive} and corrupt the data."
         )
-    confirm(build_prompt(client, plan.volumes, "\n".join([*describe_loss(plan), question])))
-    return plan.needs_confirmation
+        confirm(build_prompt(client, [volume], question), option="--host-is-off")
+    elif not volume.drive and not yes:
+        backup = f"The volume has a backup. To use the backup instead, run `cloudless backup restore {name}`."
+        lines = [
+            backup if volume.last_backup_at_ms else "",
+            describe_refill(name.rpartition("/")[2]),
+            f"Recreate volume {name} without its data? {describe_remaining_data(response)}".rstrip(),
+        ]
+        # Without a record there are only copies, which remain.
+        confirm(build_prompt(client, [volume] if volume.name else [], "\n".join(filter(None, lines))))

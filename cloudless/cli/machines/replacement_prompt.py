@@ -27,16 +27,15 @@ _CHOICES = """\
 
 
 def confirm_replacement(client: Client, plan: ReplacementPlan, volume_action: str, *, assume_yes: bool) -> str:
-    """Print the plan, ask for confirmation in a terminal, and return RELEASE or KEEP.
+    """Print the plan, ask for confirmation, and return RELEASE or KEEP.
 
-    `assume_yes` never answers the question about volumes. Raises Conflict if that question cannot be asked, Abort if
-    the user declines.
+    `assume_yes` never answers the question about volumes. Raises Conflict if a question cannot be asked, and Abort
+    if the user declines.
     """
     for line in (*_describe_roles(plan), *_describe_volumes(client, plan)):
         click.echo(line, err=True)
-    is_interactive = confirmation.is_interactive()
     if plan.volumes and not volume_action:
-        if not is_interactive:
+        if not confirmation.is_interactive():
             raise Conflict(
                 f"host {plan.old_name} was not replaced, because you must decide what happens to its volumes",
                 hint="add --release-volumes to start the listed workloads with empty volumes, or --keep-volumes to "
@@ -48,8 +47,8 @@ def confirm_replacement(client: Client, plan: ReplacementPlan, volume_action: st
         volume_action = click.prompt("What should happen to these volumes?", "cancel", type=choices, err=True)
         if volume_action == "cancel":
             raise click.Abort
-    elif is_interactive and not assume_yes:
-        click.confirm(f"Permanently replace host {plan.old_name}?", abort=True, err=True)
+    else:
+        confirmation.confirm_plan(f"Permanently replace host {plan.old_name}?", yes=assume_yes)
     return volume_action or KEEP
 
 

@@ -68,7 +68,7 @@ def resolve_with_prompt(text: str, *, yes: bool = False) -> tuple[str, str]:
     """Like `resolve_if_attended`, for a command that can discard data without a prompt of its own."""
     selected = resolve_if_attended(text, yes=yes)
     if not is_path(text) and "/".join(selected) not in (text, f"{current().namespace or 'default'}/{text}"):
-        click.confirm(f"Apply the command to volume {'/'.join(selected)}?", abort=True, err=True)
+        confirmation.confirm_plan(f"Apply the command to volume {'/'.join(selected)}?", yes=yes)
     return selected
 
 

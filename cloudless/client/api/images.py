@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cloudless.client.api.session import SessionBound
 from cloudless.client.operations.artifacts import artifact_push, image_push, stored_artifacts
 from cloudless.client.progress import report_step
+from cloudless.core.confirmation import build_unconfirmed_error
 from cloudless.rpc.v1 import artifact_pb2
 
 
@@ -51,15 +52,22 @@ class Images(SessionBound):
             artifact_push.report_push_warnings(pushed)
         return _to_image(pushed)
 
-    def delete(self, image: str, *, namespace: str | None = None) -> None:
+    def delete(self, image: str, *, namespace: str | None = None, force: bool = False) -> None:
         """Delete all versions of an image from the cluster.
+
+        Args:
+            force: Delete the image even if a database's backups may not be restorable without it.
 
         Raises:
             NotFound: The image does not exist.
-            Conflict: A workload uses the image.
+            Conflict: A workload uses the image, or a backup needs it and `force` is not set.
         """
         with self._session.operation() as client:
-            stored_artifacts.delete_artifact(client, "image", self._session.select_object_namespace(namespace), image)
+            namespace = self._session.select_object_namespace(namespace)
+            if not force and (backups := stored_artifacts.list_dependent_backups(client, namespace, image)):
+                problem = f"image {image} was not deleted, because these backups need it: {', '.join(backups)}"
+                raise build_unconfirmed_error(problem, "pass force=True")
+            stored_artifacts.delete_artifact(client, "image", namespace, image)
 
 
 def _to_image(image: artifact_pb2.Artifact | artifact_push.PushedArtifact) -> Image:

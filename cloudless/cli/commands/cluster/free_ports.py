@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 
@@ -33,8 +33,7 @@ def free_ports(check: bool, yes: bool, wait_timeout: float) -> None:
         usage = common_ports.plan_free_ports(client)
         if usage.pending:
             show_notice(usage)
-            if not (yes or check):
-                click.confirm("Free the ports?", abort=True, err=True)
+            confirm_plan("Free the ports?", yes=yes or check)
         if usage.pending and check:
             is_tested = common_ports.check_new_ports(client)
             message = "all hosts can reach the new ports" if is_tested else "the coordinators are already moving"

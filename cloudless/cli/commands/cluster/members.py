@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.options.confirmation import describe_cluster, yes_option
+from cloudless.cli.options.confirmation import confirm_plan, describe_cluster, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import COORDINATOR
 from cloudless.cli.options.unsupported_options import text_only
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options, wait_timeout_option
 from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
@@ -106,9 +106,7 @@ def leave(coordinator_id: str, yes: bool, force: bool) -> None:
     options = current()
     with options.client() as client:
         plan = plan_leave(client, coordinator_id)
-    if not yes:
-        question = f"Permanently remove {plan.coordinator_id} from cluster {describe_cluster()}?"
-        click.confirm(question, abort=True, err=True)
+    confirm_plan(f"Permanently remove {plan.coordinator_id} from cluster {describe_cluster()}?", yes=yes)
     leave_cluster(options, plan, force=force)
     show_done(options, "coordinator", plan.coordinator_id, "has left")
     with plan.connect_to_others(options) as client:
@@ -138,8 +136,7 @@ def remove(coordinator_id: str, yes: bool, force: bool, request_id: str) -> None
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.cluster.members import remove_member
 
-    if not yes:
-        click.confirm(f"Permanently remove {coordinator_id} from cluster {describe_cluster()}?", abort=True, err=True)
+    confirm_plan(f"Permanently remove {coordinator_id} from cluster {describe_cluster()}?", yes=yes)
     with current().client() as client:
         remove_member(client, coordinator_id, force=force, request_id=request_id)
         show_done(current(), "coordinator", coordinator_id, "removed")
@@ -172,10 +169,9 @@ def promote(coordinator_id: str) -> None:
 @click.argument("dead_id", type=COORDINATOR)
 @click.argument("new_id", required=False, default="")
 @click.option("--cancel", is_flag=True, help="Cancel the replacement and keep DEAD_ID as a member.")
-@click.option("--no-wait", is_flag=True, help="Return immediately. The replacement continues in the background.")
-@click.option("--wait-timeout", default=600.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
+@wait_options(600.0)
 @request_id_option
-def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout: float, request_id: str) -> None:
+def replace(dead_id: str, new_id: str, cancel: bool, wait: bool, wait_timeout: float, request_id: str) -> None:
     """Replace the dead coordinator DEAD_ID with NEW_ID.
 
     NEW_ID defaults to the next coordinator that requests to join. Once the new coordinator requests to join, the
@@ -202,7 +198,7 @@ def replace(dead_id: str, new_id: str, cancel: bool, no_wait: bool, wait_timeout
                 "Alternatively, run these commands on its host:\n"
             )
             _show_variables(new_id or "coordinator-4", get_status(client))
-        if not no_wait:
+        if wait:
             wait_for_replacement(client, dead_id, new_id, wait_timeout)
             show_done(current(), "coordinator", dead_id, "was replaced")
 

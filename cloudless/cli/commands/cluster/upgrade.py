@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.client_options import Options
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 
@@ -66,7 +66,7 @@ def _finish_upgrade(options: Options, yes: bool) -> None:
     with options.client() as client:
         if not yes and not is_upgrade_finished(client):
             question = "After this step, coordinators cannot be downgraded to the previous version. Continue?"
-            click.confirm(question, abort=True, err=True)
+            confirm_plan(question, yes=yes)
         response = finish_upgrade(client)
         outdated = list_outdated_agents(client, response.feature_level)
     before, level = response.feature_level_before, response.feature_level

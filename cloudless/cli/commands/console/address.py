@@ -11,7 +11,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.console_address_pb2 import GetConsoleStatusResponse
@@ -34,8 +34,7 @@ FILE_BYTES_MAX = 1 << 20
     metavar="FILE",
     help="Use a custom certificate. Repeat the option if the chain and the unencrypted key are in separate files.",
 )
-@click.option("--wait/--no-wait", default=True, help="Wait until the console is served. Default: yes.")
-@wait_timeout_option(200.0)
+@wait_options(200.0)
 @accepts_yes
 @cluster_wide
 @no_names

@@ -153,7 +153,7 @@ def _confirm_repair(machines: list[Machine], args: _Arguments) -> None:
 
 def _confirm_interruption(service: Service) -> bool:
     question = f"Restart Caddy on {service.host}? Requests to this host fail for a few seconds."
-    return confirmation.is_interactive() and click.confirm(question, err=True)
+    return confirmation.offer(question)
 
 
 def _require_complete(plan: UpgradePlan) -> None:
@@ -181,10 +181,10 @@ def _confirm_plan(plan: UpgradePlan, args: _Arguments) -> None:
 
 
 def _confirm_finish(args: _Arguments) -> bool:
-    if args.finish or args.yes or not confirmation.is_interactive():
+    if args.finish or args.yes:
         return args.finish
     question = "Finish the upgrade now? This enables the new features, and you cannot downgrade afterward."
-    return click.confirm(question, err=True)
+    return confirmation.offer(question)
 
 
 def _back_up(client: Client, args: _Arguments) -> str:

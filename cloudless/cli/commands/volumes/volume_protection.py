@@ -10,8 +10,8 @@ from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
@@ -40,7 +40,7 @@ from cloudless.cli.options.write_options import if_revision_option, request_id_o
     "--stop-grace", "stop_grace_s", type=Duration(), help="Time that an isolated task has to exit. Default: 5s."
 )
 @click.option("--dry-run", is_flag=True, help="Show the downtime and the worst-case loss without changing anything.")
-@wait_options
+@wait_options(86400.0)
 @if_revision_option("volume")
 @request_id_option
 @accepts_yes
@@ -60,8 +60,6 @@ def protect(
     from cloudless.client.progress import warn
     from cloudless.core.text.qualified_names import qualified
 
-    if dry_run and wait:
-        raise click.UsageError("--dry-run cannot be combined with --wait")
     options = current()
     namespace, name = resolve_if_attended(name)
     with options.client() as client:
@@ -70,7 +68,7 @@ def protect(
         )
         if options.output not in ("json", "yaml", "name"):
             show_fields(options, describe_guarantees(response, qualified(namespace, name)))
-        volumes = wait_protected(client, namespace, name, wait_timeout) if wait else response.volumes
+        volumes = wait_protected(client, namespace, name, wait_timeout) if wait and not dry_run else response.volumes
     is_ready = all(volume.standby.state == "READY" for volume in volumes)
     outcome = "is protected" if is_ready else "will be protected when its standby is ready; see `cloudless volume list`"
     show_outcome(options, response, volumes, "would be protected (dry run)" if dry_run else outcome)
@@ -112,16 +110,16 @@ def unprotect(name: str, yes: bool, **write: Any) -> None:
 
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
+@yes_option
 @click.option(
-    "--yes",
-    "-y",
+    "--host-is-off",
     is_flag=True,
-    help="Do not ask for confirmation. If no fence stops the old tasks, this also confirms that their host is off.",
+    help="Confirm that the failed node's host is powered off. Required if no fence stops the old tasks.",
 )
-@wait_options
+@wait_options(86400.0)
 @if_revision_option("volume")
 @request_id_option
-def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
+def failover(name: str, yes: bool, host_is_off: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
     """Promote the standby of volume NAME after its node has failed.
 
     The tasks start on the standby's node, without the writes that the standby had not received. If the old node
@@ -135,7 +133,9 @@ def failover(name: str, yes: bool, wait: bool, wait_timeout: float, **write: Any
     options = current()
     namespace, name = resolve_if_attended(name, yes=yes)
     with options.client() as client:
-        host_is_off = yes or confirm_failover(client, plan_failover(client, namespace, name))
+        if not (yes and (host_is_off or write["request_id"])):  # A repeated request may no longer have a plan.
+            plan = plan_failover(client, namespace, name)
+            host_is_off = confirm_failover(client, plan, yes=yes, host_is_off=host_is_off)
         response = start_failover(client, namespace, name, host_is_off=host_is_off, **write)
         for line in describe_loss(response) if yes else ():
             click.echo(line, err=True)

@@ -9,8 +9,8 @@ import click
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import wait_options
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
@@ -38,7 +38,7 @@ def snapshots(name: str) -> None:
 @click.argument("name", type=VOLUME)
 @click.argument("snapshot", type=int)
 @yes_option
-@wait_options
+@wait_options(86400.0)
 @if_revision_option("volume")
 @request_id_option
 def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:

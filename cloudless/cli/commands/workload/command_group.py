@@ -15,7 +15,7 @@ from cloudless.cli.options.manifests import manifest_options, new_defaults_optio
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
 from cloudless.cli.options.request_filters import pop_request_filters, request_options
 from cloudless.cli.options.unsupported_options import no_names
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
 
 if TYPE_CHECKING:
@@ -64,12 +64,7 @@ def workload() -> None:
 @click.option("--dry-run", is_flag=True, help="Validate the manifests and show the changes without applying them.")
 @if_revision_option("workload")
 @request_id_option
-@click.option(
-    "--wait",
-    is_flag=True,
-    help="Wait until the rollout is complete. The exit code is 10 if the rollout fails or is rolled back.",
-)
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 @new_defaults_option
 def apply(
     manifests: Manifests,
@@ -84,13 +79,15 @@ def apply(
 
     The manifests are applied atomically. A manifest without metadata.namespace is applied to the namespace selected by
     -n, CLOUDLESS_NAMESPACE or the context.
+
+    The command waits for the rollout, and exits with 10 if it fails or is rolled back.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.polling import wait_exposed, wait_for_network
     from cloudless.client.operations.workloads.apply import apply_workloads
-    from cloudless.client.operations.workloads.rollouts import wait_applied
+    from cloudless.client.operations.workloads.rollouts import AWAITING_PROMOTION, wait_applied
     from cloudless.errors import RolloutFailed
 
     options = current()
@@ -111,9 +108,9 @@ def apply(
         with defer_errors(RolloutFailed) as attempt:
             for result in results:
                 with attempt():
-                    status = wait_applied(client, result, wait_timeout)
+                    status = wait_applied(client, result, wait_timeout, until=(AWAITING_PROMOTION,))
                     name = qualified(result.namespace, result.name)
-                    click.echo(f"workload/{name} is rolled out: {status}", err=True)
+                    click.echo(f"workload/{name}: {status}", err=True)
                     if result.HasField("exposure"):
                         wait_for_network(client, result.namespace, [result.name])
                         show_exposure(wait_exposed(client, result, wait_timeout))
@@ -197,8 +194,7 @@ def get(name: str) -> None:
 @click.option("--replicas", type=click.IntRange(min=0), help="Number of replicas.")
 @if_revision_option("workload")
 @request_id_option
-@click.option("--wait", is_flag=True, help="Wait until the new tasks are ready and the surplus tasks have stopped.")
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 def scale(
     name: str,
     replicas_argument: int | None,
@@ -208,11 +204,15 @@ def scale(
     wait: bool,
     wait_timeout: float,
 ) -> None:
-    """Change the number of replicas of workload NAME."""
+    """Change the number of replicas of workload NAME.
+
+    The command waits until the new tasks are ready and the surplus tasks have stopped.
+    """
+    from cloudless.cli.interaction.rollout_waits import follow_rollouts
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.workloads.lifecycle import scale_workload
-    from cloudless.client.operations.workloads.rollouts import wait_rolled_out
+    from cloudless.client.operations.workloads.rollouts import AWAITING_PROMOTION, PAUSED
 
     if None not in (replicas, replicas_argument) and replicas != replicas_argument:
         raise click.UsageError(
@@ -227,8 +227,7 @@ def scale(
         scale_workload(client, namespace, name, desired, if_revision=if_revision, request_id=request_id)
         show_done(options, "workload", qualified(namespace, name), f"scaled to {desired}")
         if wait:
-            status = wait_rolled_out(client, namespace, name, wait_timeout)
-            click.echo(f"workload/{qualified(namespace, name)}: {status}", err=True)
+            follow_rollouts(client, namespace, [name], wait_timeout, until=(AWAITING_PROMOTION, PAUSED))
 
 
 @workload.command("delete", cls=Command)
@@ -238,8 +237,7 @@ def scale(
 )
 @click.option("--if-revision", default=0, metavar="N", help="Delete the workload only if it is still at revision N.")
 @request_id_option
-@click.option("--wait", is_flag=True, help="Wait until the tasks have stopped and the workload is deleted.")
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 @accepts_yes
 @dry_run_option
 def delete(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cloudless.cli.options.confirmation import offer
 from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.options.unsupported_options import ignores_formats
 from cloudless.cli.output.terminal import echo_lines
@@ -94,7 +95,7 @@ def init(
     for secret in program.secrets.values():
         qualified = f"{program.namespace}/{secret}".removeprefix("/")
         click.echo(f"to store the secret, run: cloudless secret set {shlex.quote(qualified)}", err=True)
-    click.echo(f"to deploy the workload, run: cloudless workload apply -f {shlex.quote(str(path))} --wait", err=True)
+    click.echo(f"to deploy the workload, run: cloudless workload apply -f {shlex.quote(str(path))}", err=True)
 
 
 def _extract_secrets(program: Program, as_secrets: bool | None) -> Program:
@@ -107,10 +108,8 @@ def _extract_secrets(program: Program, as_secrets: bool | None) -> Program:
     if not sensitive or as_secrets is False:
         return program
     names = ", ".join(sensitive)
-    if as_secrets is None and sys.stdin.isatty() and sys.stderr.isatty():
-        as_secrets = click.confirm(
-            f"Store {names} as secrets instead of plaintext in the manifest?", default=True, err=True
-        )
+    if as_secrets is None and sys.stderr.isatty():
+        as_secrets = offer(f"Store {names} as secrets instead of plaintext in the manifest?", default=True)
     if as_secrets:
         return use_secrets(program, sensitive)
     click.echo(f"warning: the manifest contains {names} in plaintext; use --secrets to store them as secrets", err=True)

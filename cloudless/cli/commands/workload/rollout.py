@@ -13,7 +13,7 @@ from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import GENERATION, WORKLOAD
 from cloudless.cli.options.unsupported_options import no_names
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options, wait_timeout_option
 from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
@@ -90,17 +90,23 @@ def pause(name: str, request_id: str) -> None:
 @rollout.command("resume", cls=Command)
 @click.argument("name", type=WORKLOAD)
 @request_id_option
-def resume(name: str, request_id: str) -> None:
+@wait_options(_WAIT_TIMEOUT_S)
+def resume(name: str, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Resume the paused rollout of workload NAME."""
     _update_rollout(name, request_id, "resume", "resumed")
+    if wait:
+        _wait_for_rollout(name, wait_timeout)
 
 
 @rollout.command("promote", cls=Command)
 @click.argument("name", type=WORKLOAD)
 @request_id_option
-def promote(name: str, request_id: str) -> None:
+@wait_options(_WAIT_TIMEOUT_S)
+def promote(name: str, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Promote a CANARY or BLUE_GREEN rollout of workload NAME. The remaining tasks are then updated."""
     _update_rollout(name, request_id, "promote", "promoted")
+    if wait:
+        _wait_for_rollout(name, wait_timeout, is_promoted=True)
 
 
 @rollout.command("undo", cls=Command)
@@ -113,10 +119,7 @@ def promote(name: str, request_id: str) -> None:
     help="Generation to roll back to. Use `workload history` to list generations.",
 )
 @request_id_option
-@click.option(
-    "--wait", is_flag=True, help="Wait until the rollback is complete. The exit code is 10 if the rollback fails."
-)
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 @accepts_yes
 def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Roll back workload NAME to an earlier version of its task template.
@@ -135,12 +138,7 @@ def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_ti
     "--new-values", is_flag=True, help="Use the latest secrets and configuration files, even after a rollback."
 )
 @request_id_option
-@click.option(
-    "--wait",
-    is_flag=True,
-    help="Wait until all tasks are replaced and available. The exit code is 10 if the restart fails.",
-)
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 def restart(name: str, new_values: bool, request_id: str, wait: bool, wait_timeout: float) -> None:
     """Restart workload NAME by replacing all its tasks through a rollout. A finished job runs again."""
     from cloudless.client.operations.workloads.rollouts import restart_workload
@@ -154,15 +152,14 @@ def restart(name: str, new_values: bool, request_id: str, wait: bool, wait_timeo
         _wait_for_rollout(name, wait_timeout)
 
 
-def _wait_for_rollout(name: str, timeout_s: float) -> None:
-    from cloudless.cli.output.object_views import qualified
-    from cloudless.client.operations.workloads.rollouts import wait_rolled_out
+def _wait_for_rollout(name: str, timeout_s: float, *, is_promoted: bool = False) -> None:
+    from cloudless.cli.interaction.rollout_waits import follow_rollouts
+    from cloudless.client.operations.workloads.rollouts import AWAITING_PROMOTION
 
     options = current()
     namespace, name = options.target(name)
     with options.client() as client:
-        summary = wait_rolled_out(client, namespace, name, timeout_s)
-        click.echo(f"workload/{qualified(namespace, name)}: {summary}", err=True)
+        follow_rollouts(client, namespace, [name], timeout_s, until=() if is_promoted else (AWAITING_PROMOTION,))
 
 
 def _update_rollout(name: str, request_id: str, action: RolloutControl, result: str, generation: int = 0) -> None:

@@ -8,7 +8,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import WORKLOAD
-from cloudless.cli.options.waiting import wait_timeout_option
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 
 if TYPE_CHECKING:
@@ -22,15 +22,14 @@ _WAIT_TIMEOUT_S = 3_600.0
 @click.argument("name", type=WORKLOAD)
 @click.argument("args", nargs=-1, metavar="[-- ARGS…]")
 @request_id_option
-@click.option(
-    "--wait", is_flag=True, help="Wait until the run has ended and print its output. The exit code is 10 if it fails."
-)
-@wait_timeout_option(_WAIT_TIMEOUT_S)
+@wait_options(_WAIT_TIMEOUT_S)
 def run(name: str, args: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
     """Run workload NAME once, now.
 
     The run has the image, environment and volumes of the workload, and receives no traffic. ARGS replace the
     workload's `args`; its `command` or the image's entrypoint is kept.
+
+    The command prints the output when the run has ended, and exits with 10 if the run failed.
     """
     from cloudless.cli.output.object_views import qualified
     from cloudless.cli.output.run_views import show_run

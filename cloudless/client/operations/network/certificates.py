@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING
 
+from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import (
     DELETE_CERTIFICATE,
@@ -13,11 +15,16 @@ from cloudless.client.transport.rpc_catalog import (
     SET_CERTIFICATE,
 )
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.errors import Conflict
 from cloudless.rpc.v1 import certificate_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 
 if TYPE_CHECKING:
     from cloudless.adapters.pki.certificate_files import ServerCertificate
+
+FAILURE_SETTLE_S = 10.0
+"""How long a failure must stay unchanged to count. An attempt that is starting still shows the previous error."""
 
 
 def list_certificates(
@@ -60,6 +67,26 @@ def delete_certificate(client: Client, namespace: str, name: str, *, force: bool
 def renew_certificate(client: Client, namespace: str, host: str) -> None:
     """Request a new certificate for a host name, without waiting for it. An empty `namespace` matches any namespace."""
     client.call(RENEW_CERTIFICATE, pb.RenewCertificateRequest(namespace=namespace, host=host))
+
+
+def wait_renewed(client: Client, namespace: str, host: str, timeout_s: float) -> None:
+    """Wait for the result of `renew_certificate`. Raises Conflict if the attempt fails, or WaitTimeout."""
+    name = host.lower().rstrip(".")
+    retries_seen_s: dict[int, float] = {}
+
+    def poll() -> tuple[bool, None, str]:
+        issued = (entry for entry in list_certificates(client, namespace) if entry.source != "OWN")
+        certificate = next((entry for entry in issued if entry.name == name), None)
+        if certificate is None or certificate.state == "UNUSED":
+            raise Conflict(f"the certificate of {host} was not renewed, because no route uses it anymore")
+        problem = escape_controls(certificate.problem)
+        if problem and certificate.next_try_ms:
+            seen_s = retries_seen_s.setdefault(certificate.next_try_ms, time.monotonic())
+            if time.monotonic() - seen_s >= FAILURE_SETTLE_S:
+                raise Conflict(f"the certificate of {host} was not renewed: {problem}", hint=certificate.hint)
+        return certificate.state == "VALID", None, problem or "the certificate is being ordered"
+
+    wait_for(poll, timeout_s, f"renewed: the certificate of {host}")
 
 
 def get_root_certificate(client: Client, *, read: ReadOptions | None = None) -> str:

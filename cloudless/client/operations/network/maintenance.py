@@ -29,18 +29,24 @@ def start_maintenance(
     namespace: str,
     workload: str = "",
     *,
-    message: str = "",
-    allow_from: Sequence[str] = (),
+    message: str | None = None,
+    allow_from: Sequence[str] | None = None,
     timeout_s: float = APPLY_TIMEOUT_S,
     request_id: str = "",
 ) -> MaintenanceSite:
-    """An empty `workload` selects the whole namespace. Raises WaitTimeout with the proxies that are still pending."""
+    """An empty `workload` selects the whole namespace. A setting that is None keeps its current value.
+
+    Raises WaitTimeout with the proxies that are still pending.
+    """
+    earlier = _list_sites(client, namespace)
+    stored = next((site for site in earlier if site.settings.workload == workload), MaintenanceSite()).settings
+    message = stored.message if message is None else message
+    allow_from = stored.allow_from if allow_from is None else allow_from
     request = _build_request(namespace, workload, request_id)
     try:
         request.MergeFrom(SetMaintenanceRequest(enabled=True, message=message, allow_from=allow_from))
     except UnicodeError as error:
         raise InvalidSpec([FieldViolation("", "the message and the addresses must be valid UTF-8")]) from error
-    earlier = _list_sites(client, namespace)
     switched = _switch(client, request)
     _warn_about_dropped_addresses(earlier, switched.sites, workload)
     response = _wait_for_proxies(client, request, switched.header.revision, timeout_s)

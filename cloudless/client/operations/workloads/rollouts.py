@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
@@ -33,6 +34,9 @@ from cloudless.rpc.v1.workload_pb2 import (
 )
 
 RolloutControl = Literal["pause", "resume", "promote", "undo"]
+AWAITING_PROMOTION = "awaiting-promotion"
+PAUSED = "paused"
+"""The reasons of `RolloutOutcome` for a rollout that continues only at a user's request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,13 +135,15 @@ def _send_update(client: Client, request: UpdateRolloutRequest) -> Workload:
     return response.workload
 
 
-def wait_applied(client: Client, result: ApplyResult, timeout_s: float) -> str:
+def wait_applied(client: Client, result: ApplyResult, timeout_s: float, *, until: Collection[str] = ()) -> str:
     """Wait for the rollout that an apply has started. See `wait_rolled_out`."""
     applied = result.generation if result.action == "changed" else 0
-    return wait_rolled_out(client, result.namespace, result.name, timeout_s, applied)
+    return wait_rolled_out(client, result.namespace, result.name, timeout_s, applied, until=until)
 
 
-def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float, applied: int = 0) -> str:
+def wait_rolled_out(
+    client: Client, namespace: str, name: str, timeout_s: float, applied: int = 0, *, until: Collection[str] = ()
+) -> str:
     """Wait until a rollout finishes, and return a summary of the task counts. A rollout is finished when all tasks run
     the newest template and are ready, and the surplus tasks have stopped or are on unreachable nodes.
 
@@ -145,6 +151,9 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
     or is superseded, or if the tasks failed permanently. Raises WaitTimeout with the reason why the rollout is still
     pending, at the timeout or as soon as only a user can end the wait. If only the termination of old tasks is pending
     at the timeout, the wait succeeds with a warning.
+
+    If `until` contains AWAITING_PROMOTION or PAUSED, the wait also succeeds in that phase once enough tasks are ready.
+    The summary then says how to continue.
     """
     goal: RolloutTarget | None = None
     response = GetRolloutResponse()
@@ -163,6 +172,8 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
             )
             goal = RolloutTarget(namespace, name, rollout, generation)
         done, missing = check_rollout(response, goal)
+        if response.outcome.reason in until and _has_enough_tasks(response):
+            return True, missing, ""
         missing = missing if done else causes.check(response, missing)
         return done, format_task_counts(response.workload.summary), f"{goal.qualified_name}: {missing}"
 
@@ -181,6 +192,11 @@ def wait_rolled_out(client: Client, namespace: str, name: str, timeout_s: float,
         if isinstance(error, RolloutFailed):
             raise
         raise _explain_timeout(client, namespace, name, error, timeout_s) from None
+
+
+def _has_enough_tasks(response: GetRolloutResponse) -> bool:
+    summary = response.workload.summary
+    return summary.ready + summary.completed >= summary.desired
 
 
 def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) -> str:
@@ -204,7 +220,7 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
         if workload.record.spec.HasField("schedule"):
             raise InvalidSpec(
                 [FieldViolation("schedule", "a workload with a schedule never completes")],
-                hint=f"run `cloudless workload run {job} --wait` to start a run and wait for it",
+                hint=f"run `cloudless workload run {job}` to start a run and wait for it",
             )
         if RestartCondition.Name(condition).endswith("_ALWAYS"):
             message = (

@@ -62,7 +62,8 @@ class ProtectionHandlers:
             if plan.needs_confirmation and not (request.host_is_off or request.dry_run):
                 raise Conflict(
                     f"volume {name} cannot fail over, because tasks may still write to it on node {plan.group.node_id}",
-                    hint="power off the node's host, and then repeat the request and confirm that the host is off",
+                    hint="power off the node's host, and then repeat the request with --host-is-off (or set "
+                    "`host_is_off` in the API request)",
                 )
             return WriteDecision(plan.change, _describe_failover(view, plan))
 

@@ -136,7 +136,7 @@ class _MoveTrial:
                 self.view.put(keys.volume(namespace, volume.name), replace(volume, node_id=targets[0]))
             for task in tasks:
                 self._move_task(task, targets[0])
-            self.commands.append(f"cloudless volume move {namespace}/{name} --to {targets[0]} --wait")
+            self.commands.append(f"cloudless volume move {namespace}/{name} --to {targets[0]}")
 
     def _list_volume_tasks(self, namespace: str, names: Sequence[str]) -> list[Task]:
         """Return the tasks that would follow the volumes."""
@@ -155,7 +155,7 @@ class _MoveTrial:
             return
         for task, node_id in zip(tasks, targets, strict=True):
             self._move_task(task, node_id)
-        self.commands.append(f"cloudless workload restart {record.namespace}/{record.name} --wait")
+        self.commands.append(f"cloudless workload restart {record.namespace}/{record.name}")
 
     def _place(self, record: WorkloadRecord, count: int, capacity: FreeCapacity) -> list[str]:
         template = Template(record.task_generation, build_task_spec(record.spec))
