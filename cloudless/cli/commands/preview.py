@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -13,6 +13,19 @@ from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import no_names
 
+if TYPE_CHECKING:
+    from cloudless.rpc.v1.objects_pb2 import PreviewSettings
+
+_FIELDS = {
+    "volume": "volumes",
+    "secret": "secrets",
+    "allow-outbound": "allow_outbound",
+    "allow-from": "allow_from",
+    "memory": "memory_mb",
+    "disk": "disk_mb",
+    "ttl": "ttl_s",
+}
+"""The field of PreviewSettings for each option that --clear takes."""
 _DISCLOSURE = (
     "Anyone who can deploy a preview can read all data in these volumes, including deleted rows, and these secrets. "
     "Use previews with data only for trusted branches."
@@ -32,14 +45,14 @@ def preview() -> None:
 
 @preview.command(cls=Command)
 @click.argument("project", required=False)
-@click.option("--domain", required=True, metavar="DOMAIN", help="A preview is served at NAME.DOMAIN.")
+@click.option("--domain", metavar="DOMAIN", help="A preview is served at NAME.DOMAIN. Required the first time.")
 @click.option(
     "--volume", "volumes", multiple=True, metavar="NAME", help="Volume that --with-data copies. Can be repeated."
 )
 @click.option(
     "--secret", "secrets", multiple=True, metavar="NAME", help="Secret that --with-data copies. Can be repeated."
 )
-@click.option("--allow-outbound", is_flag=True, help="Let previews with data connect to the internet.")
+@click.option("--allow-outbound", is_flag=True, help="Let previews connect to the internet.")
 @click.option(
     "--allow-from",
     multiple=True,
@@ -57,15 +70,22 @@ def preview() -> None:
 @click.option(
     "--ttl", "ttl_s", type=Duration(), metavar="DURATION", help="Lifetime after the last deployment. Default: 7d."
 )
+@click.option(
+    "--clear",
+    multiple=True,
+    type=click.Choice(tuple(_FIELDS)),
+    help="Reset the setting of this option to its default. Can be repeated.",
+)
 @yes_option
 @no_names
-def enable(project: str | None, yes: bool, **fields: Any) -> None:
+def enable(project: str | None, clear: tuple[str, ...], yes: bool, **fields: Any) -> None:
     """Allow previews of PROJECT, and choose the data that they may copy. Requires the admin role.
 
-    Repeating the command replaces all settings. It lists those that it would drop, and asks in a terminal. PROJECT
-    defaults to the project in the current directory.
+    Previews require a login, which this command prints, and have no internet access.
+
+    Repeating the command keeps the settings that you omit. An option replaces all earlier values of that option.
+    PROJECT defaults to the project in the current directory.
     """
-    from cloudless.cli.interaction.dropped_settings import confirm_dropped_options, list_dropped_preview_options
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.previews import describe_settings
     from cloudless.cli.output.serialization import to_plain
@@ -75,31 +95,42 @@ def enable(project: str | None, yes: bool, **fields: Any) -> None:
 
     if fields["ttl_s"] == 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
-    project, login = select_namespace(project), ""
+    if both := [option for option in clear if fields[_FIELDS[option]]]:
+        raise click.UsageError(f"--{both[0]} cannot be combined with --clear {both[0]}")
+    project = select_namespace(project)
     with current().client() as client:
         fields["volumes"] = [resolve_project_volume(client, project, text) for text in fields["volumes"]]
-        requested = PreviewSettings(project=project, enabled=True, **fields)
+        existing = list_previews(client, project)
+        previews = existing.previews
+        stored = next((stored for stored in existing.settings if stored.enabled), PreviewSettings())
+        kept = {name: getattr(stored, name) for name in fields if name not in map(_FIELDS.get, clear)}
+        given = {name: value for name, value in fields.items() if value}
+        requested = PreviewSettings(project=project, enabled=True, **(kept | given))
+        if not requested.domain:
+            raise click.UsageError(f"previews of project {project} need a domain; add --domain DOMAIN")
         settings = configure_previews(client, requested, dry_run=True)
         for line in describe_settings(settings):
             click.echo(line, err=True)
-        existing = list_previews(client, project)
-        previews = existing.previews
-        if stored := next((stored for stored in existing.settings if stored.enabled), None):
-            dropped = list(list_dropped_preview_options(stored, requested, settings))
-            confirm_dropped_options(f"project {project}", dropped, yes=yes)
-        if copies_data := bool(settings.volumes or settings.secrets):
-            click.echo(_DISCLOSURE, err=True)
-            confirm_plan("Allow previews to copy this data?", yes=yes)
+        _confirm_new_data(stored, settings, yes=yes, allow_outbound=fields["allow_outbound"])
         configure_previews(client, settings)
-        if (copies_data or any(status.record.with_data for status in previews)) and not settings.allow_from:
-            login = create_login(client, project)
+        login = "" if settings.allow_from else create_login(client, project)
     lines = [f"Previews are enabled. Point *.{settings.domain} to your nodes, unless the cluster manages that zone."]
     if login:
         lines.append(f"Visitors sign in with {login} (user:password). It cannot be shown again.")
     if previews:
         lines.append("Existing previews keep their data, and get the new settings with their next deployment.")
-    lines.append(f"Next: cloudless up --preview NAME{' --with-data' * copies_data}")
+    lines.append(f"Next: cloudless up --preview NAME{' --with-data' * bool(settings.volumes or settings.secrets)}")
     show_result(current(), lines, {**to_plain(settings), "login": login})
+
+
+def _confirm_new_data(stored: PreviewSettings, settings: PreviewSettings, *, yes: bool, allow_outbound: bool) -> None:
+    if {*settings.volumes} <= {*stored.volumes} and {*settings.secrets} <= {*stored.secrets}:
+        return
+    click.echo(_DISCLOSURE, err=True)
+    confirm_plan("Allow previews to copy this data?", yes=yes)
+    if settings.allow_outbound:  # The setting may have been chosen when previews had no data.
+        question = "Keep the internet access of previews, which could send real email with this data?"
+        confirm_plan(question, yes=allow_outbound, option="--allow-outbound")
 
 
 @preview.command(cls=Command)

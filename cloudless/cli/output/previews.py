@@ -31,7 +31,7 @@ PREVIEWS: Listing[PreviewStatus] = Listing(
 
 
 def describe_settings(settings: PreviewSettings) -> Iterator[str]:
-    visitors = ", ".join(settings.allow_from) or f"anyone; with data, only the users in secret {LOGIN_SECRET}"
+    visitors = ", ".join(settings.allow_from) or f"only the users in secret {LOGIN_SECRET}"
     yield f"Previews of project {settings.project}:"
     yield f"  address   https://NAME.{settings.domain}"
     yield f"  memory    {format_mb(settings.memory_mb)} for each service"
@@ -40,4 +40,4 @@ def describe_settings(settings: PreviewSettings) -> Iterator[str]:
     yield f"  volumes   {', '.join(settings.volumes) or 'none'}"
     yield f"  secrets   {', '.join(settings.secrets) or 'none'}"
     yield f"  visitors  {visitors}"
-    yield f"  internet  {'allowed, even with data' if settings.allow_outbound else 'blocked for previews with data'}"
+    yield f"  internet  {'allowed' if settings.allow_outbound else 'blocked'}"

@@ -24,10 +24,14 @@ def configure_previews(client: Client, settings: PreviewSettings, *, dry_run: bo
         return client.call(rpc.SET_PREVIEW_SETTINGS, request).settings
 
 
+def has_login(client: Client, namespace: str) -> bool:
+    stored = client.call(rpc.LIST_SECRETS, ListSecretsRequest(namespace=namespace)).secrets
+    return any(secret.name == LOGIN_SECRET for secret in stored)
+
+
 def create_login(client: Client, project: str) -> str:
     """Return the new `user:password` for a project's previews, or "" if the project already has a login."""
-    stored = client.call(rpc.LIST_SECRETS, ListSecretsRequest(namespace=project)).secrets
-    if any(secret.name == LOGIN_SECRET for secret in stored):
+    if has_login(client, project):
         return ""
     login = f"preview:{secrets.token_hex(12)}"
     client.call(

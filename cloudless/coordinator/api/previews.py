@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from typing import Any
@@ -15,6 +16,7 @@ from cloudless.coordinator.identity.secret_encryption import decrypt_secret_vers
 from cloudless.core import keys
 from cloudless.core.backups.volume_clones import CloneOrder, plan_clones
 from cloudless.core.model import PreviewRecord, PreviewSettings
+from cloudless.core.model.preview import LOGIN_SECRET
 from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.previews import preparation
 from cloudless.core.previews.removal import list_awaited_nodes, start_removal
@@ -130,7 +132,12 @@ class PreviewHandlers:
         for name in preparation.list_secrets_to_copy(view, preview):
             source = self._secrets.get(view, (preview.project, name))
             value = decrypt_secret_version(self._issuer, source.record, source.newest)
-            yield self._secrets.decide_set(view, (preview.namespace, name), value, WriteOptions()).change or Change()
+            yield self._set_secret(view, preview, name, value)
+        if preparation.needs_random_login(view, preview):
+            yield self._set_secret(view, preview, LOGIN_SECRET, f"preview:{secrets.token_hex(12)}".encode())
+
+    def _set_secret(self, view: View, preview: PreviewRecord, name: str, value: bytes) -> Change:
+        return self._secrets.decide_set(view, (preview.namespace, name), value, WriteOptions()).change or Change()
 
     def _add_event(self, change: Change, kind: str, project: str) -> Change:
         return with_puts(change, self._access.event(kind, f"namespace/{project}", change.reason))

@@ -29,7 +29,7 @@ def confine_spec(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec
         limits = replace(limits, memory_mb=memory_mb, pids=min(limits.pids or PIDS_MAX, PIDS_MAX))
     if settings.allow_from:
         routes = tuple(replace(route, allow_from=settings.allow_from) for route in routes)
-    elif preview.with_data:
+    else:
         routes = tuple(replace(route, basic_auth=LOGIN_SECRET, allow_http=False) for route in routes)
     spec = replace(
         spec,
@@ -41,7 +41,7 @@ def confine_spec(view: View, namespace: str, spec: WorkloadSpec) -> WorkloadSpec
         container=replace(spec.container, preview_disk_mb=settings.disk_mb),
         service=replace(spec.service, routes=routes),
     )
-    return isolate_task(spec) if preview.with_data and not settings.allow_outbound else spec
+    return spec if settings.allow_outbound else isolate_task(spec)
 
 
 def require_confined(view: View, before: WorkloadRecord | None, after: WorkloadRecord) -> None:

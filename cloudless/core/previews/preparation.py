@@ -45,8 +45,9 @@ def parse_namespace(view: View, project: str, name: str) -> str:
 def renew_preview(view: View, project: str, name: str, actor: str, now_ms: int, *, with_data: bool) -> PreviewRecord:
     """Return the record of a preview that is about to be deployed. Raises InvalidSpec or Conflict."""
     namespace, settings = parse_namespace(view, project, name), get_settings(view, project)
-    options = f"--domain {settings.domain or 'DOMAIN'}" + (" --volume VOLUME" if with_data else "")
-    enable = f"an admin must run `cloudless preview enable {project} {options}`"
+    options = "" if settings.enabled else f" --domain {settings.domain or 'DOMAIN'}"
+    options += " --volume VOLUME" if with_data else ""
+    enable = f"an admin must run `cloudless preview enable {project}{options}`"
     if not settings.enabled:
         raise Conflict(f"previews are not enabled for project {project}", hint=enable)
     if view.cluster is not None and view.cluster.automation_paused:
@@ -97,5 +98,14 @@ def list_missing_volumes(view: View, preview: PreviewRecord) -> list[str]:
 def list_secrets_to_copy(view: View, preview: PreviewRecord) -> list[str]:
     """Only the login follows later changes, because a cloned database keeps the password that it had."""
     settings = get_settings(view, preview.project)
-    missing = [name for name in settings.secrets if find_secret(view, preview.namespace, name) is None]
-    return sorted(missing if settings.allow_from else {*missing, LOGIN_SECRET}) if preview.with_data else []
+    allowed = settings.secrets if preview.with_data else ()
+    names = {name for name in allowed if find_secret(view, preview.namespace, name) is None}
+    if not settings.allow_from and find_secret(view, preview.project, LOGIN_SECRET):
+        names.add(LOGIN_SECRET)
+    return sorted(names)
+
+
+def needs_random_login(view: View, preview: PreviewRecord) -> bool:
+    """If the project has no login, the routes of the preview get one that nobody knows, and so admit no visitor."""
+    has_login = any(find_secret(view, namespace, LOGIN_SECRET) for namespace in (preview.project, preview.namespace))
+    return not has_login and not get_settings(view, preview.project).allow_from

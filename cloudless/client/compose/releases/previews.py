@@ -10,10 +10,11 @@ from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.operations.backups.volumes.clones import describe_clone
 from cloudless.client.operations.backups.volumes.restores import wait_restored
-from cloudless.client.operations.previews import list_previews, prepare_preview
+from cloudless.client.operations.previews import has_login, list_previews, prepare_preview
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.conversion import convert, require_accepted, select_services
+from cloudless.core.model.preview import LOGIN_SECRET
 from cloudless.rpc.v1.objects_pb2 import RESTORE_PHASE_COMPLETED
 
 
@@ -43,6 +44,15 @@ def open_preview(
     preview = prepare_preview(client, namespace, choice.preview, with_data=with_data, dry_run=False, at_ms=at_ms)
     choice.preview_record = preview
     (settings,) = list_previews(client, namespace).settings
+    if not settings.allow_from and LOGIN_SECRET not in preview.secrets and has_login(client, preview.namespace):
+        warn(
+            f"nobody can sign in to this preview, because project {namespace} has no login for previews; an admin must "
+            f"run `cloudless preview enable {namespace}`, and then you deploy the preview again"
+        )
+    if not settings.allow_outbound:
+        report(
+            f"note: previews have no internet access without `cloudless preview enable {namespace} --allow-outbound`"
+        )
     for name, volume in list_volumes(client, preview.namespace).items():
         if order := volume.restore.order:
             if volume.restore.phase != RESTORE_PHASE_COMPLETED:

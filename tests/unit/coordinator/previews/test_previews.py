@@ -146,7 +146,9 @@ async def test_a_preview_copies_only_the_named_data_and_keeps_it_when_it_is_depl
 
 
 @virtually
-@pytest.mark.parametrize(("with_data", "allows", "is_internal"), [(1, 0, True), (1, 1, False), (0, 0, False)])
+@pytest.mark.parametrize(
+    ("with_data", "allows", "is_internal"), [(1, 0, True), (1, 1, False), (0, 0, True), (0, 1, False)]
+)
 async def test_the_coordinator_adds_the_limits(with_data, allows, is_internal):
     async with enabled() as api:
         await api.configure(allow_outbound=bool(allows))
@@ -154,8 +156,34 @@ async def test_the_coordinator_adds_the_limits(with_data, allows, is_internal):
         spec = await api.apply(priority=9, resources={"limits": {"memory": "8Gi"}}, previewDiskLimit="99Gi")
         assert (spec.requests, spec.priority) == (Resources(), 0)
         assert (spec.limits.memory_mb, spec.container.preview_disk_mb) == (1024, 5120)
-        assert (spec.container.internal_only, spec.service.routes[0].is_private) == (is_internal, with_data)
+        assert (spec.container.internal_only, spec.service.routes[0].is_private) == (is_internal, True)
+        assert api.secrets.versions.compare(api.view, (NAMESPACE, "preview-login"), b"user:password")
         assert bool(api.view.mod_revision(keys.secret(NAMESPACE, "db"))) == with_data
+
+
+@virtually
+async def test_a_preview_admits_nobody_until_its_project_has_a_login():
+    async with protected_cluster() as cluster:
+        api, login = Api(cluster), (NAMESPACE, "preview-login")
+        await api.configure(volumes=[], secrets=[])
+        assert list((await api.prepare(with_data=False)).secrets) == []
+        assert (await api.apply()).service.routes[0].basic_auth == "preview-login"
+        revision = api.view.mod_revision(keys.secret(*login))
+        await api.prepare(with_data=False)
+        assert api.view.mod_revision(keys.secret(*login)) == revision > 0
+        await api.set_secret("default", "preview-login")
+        assert list((await api.prepare(with_data=False)).secrets) == ["preview-login"]
+        assert api.secrets.versions.compare(api.view, login, b"user:password")
+
+
+@virtually
+async def test_allowed_addresses_replace_the_login():
+    async with enabled() as api:
+        await api.configure(allow_from=["10.0.0.0/8"])
+        await api.prepare(with_data=False)
+        (route,) = (await api.apply()).service.routes
+        assert (route.allow_from, route.basic_auth) == (("10.0.0.0/8",), "")
+        assert not api.view.mod_revision(keys.secret(NAMESPACE, "preview-login"))
 
 
 @virtually
