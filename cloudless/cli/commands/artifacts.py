@@ -13,6 +13,7 @@ from cloudless.cli.options.confirmation import accepts_yes, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import DESTINATION, FOLDER, IMAGE
+from cloudless.cli.options.risks import accept_option
 from cloudless.cli.options.unsupported_options import cluster_wide
 from cloudless.cli.options.waiting import wait_options
 
@@ -45,14 +46,16 @@ def list_outdated(shows_all: bool) -> None:
 @click.option("--dry-run", is_flag=True, help="Only show which workloads would change.")
 @click.option("--yes", "-y", is_flag=True, help="Do not prompt for confirmation.")
 @wait_options(600.0)
-def update_image(tag: str, dry_run: bool, yes: bool, wait: bool, wait_timeout: float) -> None:
+@accept_option
+def update_image(tag: str, dry_run: bool, yes: bool, accept: tuple[str, ...], wait: bool, wait_timeout: float) -> None:
     """Deploy the registry's current digest of TAG, such as postgres:17, to the namespace's workloads that use it.
 
     In a Compose project, this creates a release that you can roll back. The exit code is 10 if a rollout fails.
     """
     from cloudless.cli.interaction import image_updates
 
-    image_updates.update_image(current(), tag, wait_timeout if wait else None, dry_run=dry_run, assume_yes=yes)
+    timeout_s = wait_timeout if wait else None
+    image_updates.update_image(current(), tag, timeout_s, dry_run=dry_run, assume_yes=yes, accepted=accept)
 
 
 @image.command("notify", cls=Command)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import nullcontext
 
 import click
 
+from cloudless.cli.interaction.risks import review_risks
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import confirm_plan, describe_cluster
 from cloudless.cli.options.durations import format_age
@@ -18,6 +19,7 @@ from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.releases.history import suggest_rollback
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.operations.workloads.image_updates import check_images, deploy_update, plan_update
+from cloudless.client.operations.workloads.risks import read_risk
 from cloudless.client.operations.workloads.rollouts import AWAITING_PROMOTION, wait_rolled_out
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import shorten_digest
@@ -52,13 +54,14 @@ def show_outdated(options: Options, *, shows_all: bool) -> None:
 
 
 def update_image(
-    options: Options, image: str, wait_timeout_s: float | None, *, dry_run: bool, assume_yes: bool
+    options: Options, image: str, wait_timeout_s: float | None, *, dry_run: bool, assume_yes: bool, accepted: Collection[str]
 ) -> None:
     """Without `wait_timeout_s`, the rollouts are only started."""
     namespace = options.namespace or "default"
     with options.client() as client:
         plan = plan_update(client, namespace, image)
         _show_plan(plan)
+        review_risks(client, accepted, list(map(read_risk, plan.risks)), dry_run=dry_run)
         if dry_run or not plan.plans:
             _show_outcome(options, image, plan, "would be updated (dry run)" if plan.plans else "is current")
             return

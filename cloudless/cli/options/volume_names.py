@@ -104,7 +104,7 @@ def _locate_path(client: Client, text: str) -> tuple[str, str]:
     namespace = current().target(f"{prefix}/PATH")[0] if prefix else _get_explicit_namespace()
     project = _load_outline(namespace)
     if not namespace and project is not None:
-        verify_target(client, ProjectOptions(), project)
+        verify_target(client, ProjectOptions(is_read_only=True), project)
         namespace = ProjectOptions().resolve_namespace(project)
     return namespace or current().namespace or "default", _to_relative(path, project)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -14,6 +15,7 @@ from cloudless.cli.options.logs import build_request, log_options, pop_time_rang
 from cloudless.cli.options.manifests import manifest_options, new_defaults_option, read_manifest_arguments
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
 from cloudless.cli.options.request_filters import pop_request_filters, request_options
+from cloudless.cli.options.risks import accept_option
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import dry_run_option, if_revision_option, request_id_option, validate_dry_run
@@ -66,6 +68,7 @@ def workload() -> None:
 @request_id_option
 @wait_options(_WAIT_TIMEOUT_S)
 @new_defaults_option
+@accept_option
 def apply(
     manifests: Manifests,
     dry_run: bool,
@@ -74,6 +77,7 @@ def apply(
     wait: bool,
     wait_timeout: float,
     new_defaults: bool,
+    accept: tuple[str, ...],
 ) -> None:
     """Create or update workloads from one or more manifests.
 
@@ -83,6 +87,7 @@ def apply(
     The command waits for the rollout, and exits with 10 if it fails or is rolled back.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
+    from cloudless.cli.interaction.risks import review_risks
     from cloudless.cli.output.network_views import show_exposure
     from cloudless.cli.output.object_views import qualified
     from cloudless.client.operations.polling import wait_exposed, wait_for_network
@@ -101,6 +106,7 @@ def apply(
             new_defaults=new_defaults,
             if_revision=if_revision,
             request_id=request_id,
+            review=partial(review_risks, client, accept, dry_run=dry_run),
         )
         _show_results(results, dry_run, with_exposure=dry_run or not wait)
         if not wait or dry_run:

@@ -12,6 +12,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import GENERATION, WORKLOAD
+from cloudless.cli.options.risks import accept_option
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.waiting import wait_options, wait_timeout_option
 from cloudless.cli.options.write_options import request_id_option
@@ -139,14 +140,15 @@ def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_ti
 )
 @request_id_option
 @wait_options(_WAIT_TIMEOUT_S)
-def restart(name: str, new_values: bool, request_id: str, wait: bool, wait_timeout: float) -> None:
+@accept_option
+def restart(name: str, new_values: bool, accept: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
     """Restart workload NAME by replacing all its tasks through a rollout. A finished job runs again."""
     from cloudless.client.operations.workloads.rollouts import restart_workload
 
     options = current()
     target = options.target(name)
     with options.client() as client:
-        workload = restart_workload(client, *target, new_values=new_values, request_id=request_id)
+        workload = restart_workload(client, *target, new_values=new_values, accepted=accept, request_id=request_id)
     _show_update(*target, workload, "is restarting")
     if wait:
         _wait_for_rollout(name, wait_timeout)

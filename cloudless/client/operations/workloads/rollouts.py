@@ -112,7 +112,7 @@ def update_rollout(
 
 
 def restart_workload(
-    client: Client, namespace: str, name: str, *, new_values: bool = False, request_id: str = ""
+    client: Client, namespace: str, name: str, *, new_values: bool = False, accepted: Collection[str] = (), request_id: str = ""
 ) -> Workload:
     """Start a rollout that replaces all tasks of a workload.
 
@@ -124,6 +124,7 @@ def restart_workload(
         name=name,
         action=RolloutAction.ROLLOUT_ACTION_RESTART,
         new_values=new_values,
+        accepted_risks=accepted,
     )
     return _send_update(client, request)
 
