@@ -22,7 +22,7 @@ from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_restore_pb2 import RestoreVolumeBackupResponse
 
-_WAIT_ADVICE = "repeat the command with --wait to follow the progress, or run `cloudless volume list`"
+_WAIT_ADVICE = "repeat the command without --no-wait to follow the progress, or run `cloudless volume list`"
 
 
 def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
@@ -72,7 +72,7 @@ def show_restore(client: Client, options: Options, volumes: Sequence[PersistentV
     if is_active := volumes[0].state == "RESTORING":
         report(_WAIT_ADVICE)
     if all(volume.id for volume in volumes) if is_active else all(has_copies):
-        command = f"cloudless backup restore {qualified(volumes[0].namespace, volumes[0].name)} --undo --wait"
+        command = f"cloudless backup restore {qualified(volumes[0].namespace, volumes[0].name)} --undo"
         report(f"to undo the {'completed ' * is_active}restore, run `{command}`")
 
 

@@ -1,4 +1,7 @@
-"""Give the recovery key to the user. The cluster withholds the key afterwards, but only if it was really delivered."""
+"""Give the recovery key to the user. The cluster withholds the key afterwards, but only if it was really delivered.
+
+The key opens every backup and secret, so only `backup key` prints it without a terminal, where it could reach a log.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,11 @@ from typing import Any
 
 import click
 
+from cloudless.cli.options import volume_names
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_result
-from cloudless.client.operations.backups.volumes.backups import KEY_PENDING_WARNING
-from cloudless.client.operations.backups.volumes.targets import confirm_recovery_key, fetch_recovery_key
+from cloudless.client.operations.backups.volumes.backups import KEY_PENDING_WARNING, list_backups
+from cloudless.client.operations.backups.volumes.targets import confirm_recovery_key, fetch_recovery_key, list_targets
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.resolve.project_discovery import DEFAULT_FILES
@@ -24,6 +28,7 @@ _ADVICE = (
     "Store the recovery key outside the cluster now, for example in a password manager. It is not shown again. "
     "If you lose the cluster, you cannot restore any backup without the key."
 )
+_FILE_HINT = "add `--save-key FILE` with the name of a new file"
 _BRIEF_ADVICE = "Store it outside the cluster now. No later command shows it."
 
 
@@ -38,16 +43,15 @@ def show_result_with_key(
 ) -> None:
     """Print a command's result, and deliver the recovery key if it `is_pending` and the user is an admin."""
     key = ""
-    if is_pending and (key_file is not None or (options.output != "name" and not _is_output_discarded())):
+    if is_pending and (key_file is not None or volume_names.is_attended()):
         with suppress(Denied):
             key = fetch_recovery_key(client)
     if key and key_file is not None:
         _write_key(key_file, key)
     elif key:
-        lines = [*lines, "", f"Recovery key: {key}", ""] if lines else [key]
-        document = {**document, "recoveryKey": key}
+        lines = [*lines, "", f"Recovery key: {key}", ""]
     show_result(options, lines, document)
-    if key and (key_file is not None or not _is_output_discarded()):
+    if key:
         _confirm_delivery(client, key, key_file, _ADVICE)
     elif is_pending:
         warn(KEY_PENDING_WARNING)
@@ -55,12 +59,31 @@ def show_result_with_key(
         warn(f"{key_file} was not written, because an admin has already received the recovery key")
 
 
-def require_key_destination(client: Client, options: Options, key_file: Path | None) -> None:
-    """Fail before any change if `deliver_key` could not deliver the key."""
-    key, hint = fetch_recovery_key(client), "pass `--key-file FILE` with the name of a new file"
+def print_key(client: Client, key: str) -> None:
+    """Print the key on request, even to a pipe."""
+    click.echo(key)
+    if _is_output_discarded():
+        raise BackupError("the recovery key was not delivered, because the output is discarded", hint=_FILE_HINT)
+    _confirm_delivery(client, key, None, _ADVICE)
+
+
+def prepare_key_delivery(client: Client, key_file: Path | None) -> None:
+    """Call `require_key_destination` if the user is an admin, and the key is pending or does not exist yet."""
+    try:
+        is_unsaved = bool(fetch_recovery_key(client)) or not _has_key(client)
+    except Denied:
+        return
+    if is_unsaved:
+        require_key_destination(client, key_file)
+
+
+def require_key_destination(client: Client, key_file: Path | None) -> None:
+    """Fail before any change if the key could not be delivered."""
+    key, hint = fetch_recovery_key(client), _FILE_HINT
     if key_file is None:
-        if options.output in ("json", "yaml") or _is_output_discarded():
-            raise UserError("the recovery key cannot be printed, because the output is not shown as text", hint=hint)
+        if not volume_names.is_attended():
+            problem = "nothing was changed, because the recovery key is printed only as text in a terminal"
+            raise UserError(problem, hint=hint)
     elif os.path.lexists(key_file):
         if not _contains_key(key_file, key):
             raise UserError(f"{key_file} already exists, and may contain the key of another cluster", hint=hint)
@@ -69,16 +92,14 @@ def require_key_destination(client: Client, options: Options, key_file: Path | N
 
 
 def deliver_key(client: Client, key_file: Path | None, *, is_brief: bool) -> str:
-    """Deliver and return a pending key before a command continues. An interrupted attempt may have written the file."""
+    """Deliver and return a pending key before a command continues."""
     if not (key := fetch_recovery_key(client)):
         warn("another admin has received the recovery key in the meantime")
         return ""
     if key_file is None:
         for line in ("", f"Recovery key: {key}", ""):
             click.echo(line)
-        if _is_output_discarded():
-            raise BackupError("the recovery key cannot be printed, because the output is closed", hint="add --key-file")
-    elif not _contains_key(key_file, key):
+    else:
         _write_key(key_file, key)
     _confirm_delivery(client, key, key_file, _BRIEF_ADVICE if is_brief else _ADVICE)
     return key
@@ -105,6 +126,14 @@ def _confirm_delivery(client: Client, key: str, key_file: Path | None, advice: s
     confirm_recovery_key(client, key)
 
 
+def _has_key(client: Client) -> bool:
+    """The first target, enabled policy or backup creates the key."""
+    if list_targets(client):
+        return True
+    backups = list_backups(client, "")
+    return bool(backups.repositories) or any(policy.enabled for policy in backups.policies)
+
+
 def _contains_key(path: Path, key: str) -> bool:
     with suppress(OSError):
         return bool(key) and path.is_file() and path.read_bytes() == f"{key}\n".encode()
@@ -119,6 +148,8 @@ def _is_output_discarded() -> bool:
 
 
 def _write_key(path: Path, key: str) -> None:
+    if _contains_key(path, key):  # An interrupted attempt has written the file.
+        return
     try:
         create_key_file(path, key)
     except OSError as error:

@@ -6,30 +6,25 @@ import json
 import re
 import time
 from contextlib import suppress
-from datetime import UTC
+from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any
 
 import click
 
+from cloudless.cli.options import confirmation
 from cloudless.core.text.backup_labels import to_microseconds
-from cloudless.core.text.moments import parse_moment
+from cloudless.core.text.moments import DAY_S, parse_moment
+from cloudless.errors import Conflict
 
+WAIT_TIMEOUT_S = 86_400.0
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 
 save_key_option = click.option(
     "--save-key",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Write the recovery key to this new file instead of printing it.",
+    help="Write the recovery key to this new file instead of printing it. Required without a terminal.",
 )
-
-
-def wait_options(command: Any) -> Any:
-    command = click.option(
-        "--wait-timeout", default=86400.0, show_default=True, metavar="SECONDS", help="Maximum time to wait."
-    )(command)
-    return click.option("--wait", is_flag=True, help="Wait for the result, and show the progress.")(command)
 
 
 def parse_command(_: click.Context, option: click.Parameter, text: str | None) -> dict[str, list[str]] | None:
@@ -46,12 +41,57 @@ def parse_command(_: click.Context, option: click.Parameter, text: str | None) -
 
 def parse_at_ms(text: str | None) -> int:
     """Return the time that --at selects, or 0 without that option."""
-    return 0 if text is None else parse_time_ms(text, time.time_ns() // 1_000_000)
+    return 0 if text is None else select_time_ms(text, time.time_ns() // 1_000_000)
 
 
-def parse_time_ms(text: str, now_ms: int) -> int:
-    """Return the last millisecond that `parse_time_us` includes completely."""
-    return max(1, (parse_time_us(text, now_ms) + 1) // 1000 - 1)
+def select_time_ms(text: str, now_ms: int) -> int:
+    """Return the last millisecond that `select_time_us` includes completely."""
+    return max(1, (select_time_us(text, now_ms) + 1) // 1000 - 1)
+
+
+def select_time_us(text: str, now_ms: int, *, is_in_place: bool = False) -> int:
+    """Return the time that --at selects, and print it in UTC and in local time.
+
+    A time without a zone is UTC, but logs show local times. If the two differ, a user in a terminal chooses one, even
+    with --yes. Without a terminal, a restore that `is_in_place` raises Conflict, because it would replace live data.
+    """
+    at_us = parse_time_us(text, now_ms)
+    utc, *local = _list_meanings(text)
+    if local and confirmation.is_interactive():
+        choices = {f"{utc} (UTC)": utc} | {f"{other} (your local time)": other for other in local}
+        answer = confirmation.choose(f"The time {text} has no time zone. Which time do you mean?", list(choices))
+        at_us = parse_time_us(choices[answer], now_ms)
+    elif local and is_in_place:
+        raise Conflict(
+            f"nothing was restored, because the time {text} has no time zone, and your local time is not UTC",
+            hint=f"use `--at {utc}` for UTC, or {' or '.join(f'`--at {other}`' for other in local)} for local time",
+        )
+    click.echo(f"--at selects {_describe_time(at_us)}", err=True)
+    return at_us
+
+
+def _list_meanings(text: str) -> list[str]:
+    """Spell a time without a zone in UTC, and then with each different local offset that it can have.
+
+    A local time has two offsets during a change of daylight saving time. Any other text has only one meaning.
+    """
+    with suppress(ValueError, OverflowError, OSError):
+        moment, length_s = parse_moment(text)
+        if moment.tzinfo is None:
+            moment += timedelta(seconds=DAY_S - 1 if length_s == DAY_S else 0)
+            timespec = {0: "microseconds", 60: "minutes"}.get(length_s, "seconds")
+            utc_s = moment.replace(tzinfo=UTC).timestamp()
+            offsets_s = [0, *(round(utc_s - moment.replace(fold=fold).timestamp()) for fold in (0, 1))]
+            zones = (timezone(timedelta(seconds=offset_s)) for offset_s in dict.fromkeys(offsets_s))
+            return [moment.replace(tzinfo=zone).isoformat("T", timespec).replace("+00:00", "Z") for zone in zones]
+    return [text]
+
+
+def _describe_time(at_us: int) -> str:
+    with suppress(ValueError, OverflowError, OSError):
+        utc = datetime.fromtimestamp(at_us // 1_000_000, UTC)
+        return f"{utc:%Y-%m-%d %H:%M:%S} UTC, which is {utc.astimezone():%Y-%m-%d %H:%M:%S %Z} in your local time"
+    return "a time in the distant future"
 
 
 def parse_time_us(text: str, now_ms: int) -> int:

@@ -50,7 +50,8 @@ class AsyncBackups:
         Raises:
             NotFound: The volume does not exist.
             Conflict: There is no target and no other node, or the volume is being moved or restored.
-            BackupError: The backup failed.
+            BackupError: The backup failed. Or it is stored, but a workload of the volume also writes to a host path
+                that nobody has excluded with `cloudless backup disable --host-path`.
             WaitTimeout: The backup has not finished after `timeout`. It continues.
         """
         return await run_in_thread(lambda: self._blocking.run(name, namespace=namespace, timeout=timeout))
@@ -70,8 +71,8 @@ class AsyncBackups:
     ) -> tuple[Volume, ...]:
         """Restore a volume from a backup, and return it, followed by the volumes that were restored together with it.
 
-        The volume's tasks restart with the restored data, and the previous data is kept as a copy. Repeating the call
-        has no further effect. With a `timeout` of 0, the method does not wait.
+        The method waits until the volume's tasks have restarted with the restored data, unless `timeout` is 0. The
+        previous data is kept as a copy. Repeating the call has no further effect.
 
         Args:
             backup_id: Restore this backup. Default: the newest good backup.
@@ -87,7 +88,8 @@ class AsyncBackups:
             AlreadyExists: A volume named `new_name` already exists.
             Conflict: The backup is unusable or ambiguous, no node is suitable, or the restore was canceled.
             BackupError: The restore failed, and the volume is unchanged.
-            WaitTimeout: The restore has not finished after `timeout`. It continues.
+            RolloutFailed: The data was restored, but a workload has failed or keeps crashing.
+            WaitTimeout: The restore has not finished after `timeout`, or a workload is not ready. Both continue.
         """
         return await run_in_thread(
             lambda: self._blocking.restore(
@@ -467,14 +469,17 @@ class AsyncImages:
         """
         return await run_in_thread(lambda: self._blocking.push(image, namespace=namespace))
 
-    async def delete(self, image: str, *, namespace: str | None = None) -> None:
+    async def delete(self, image: str, *, namespace: str | None = None, force: bool = False) -> None:
         """Delete all versions of an image from the cluster.
+
+        Args:
+            force: Delete the image even if a database's backups may not be restorable without it.
 
         Raises:
             NotFound: The image does not exist.
-            Conflict: A workload uses the image.
+            Conflict: A workload uses the image, or a backup needs it and `force` is not set.
         """
-        await run_in_thread(lambda: self._blocking.delete(image, namespace=namespace))
+        await run_in_thread(lambda: self._blocking.delete(image, namespace=namespace, force=force))
 
 
 class AsyncNodes:
@@ -959,19 +964,25 @@ class AsyncWorkloads:
         self._blocking = blocking
 
     async def apply(
-        self, *manifests: str | PathLike[str] | Mapping[str, object], namespace: str | None = None
+        self,
+        *manifests: str | PathLike[str] | Mapping[str, object],
+        namespace: str | None = None,
+        accept: Sequence[str] = (),
     ) -> AsyncRollout:
         """Create or update workloads in one atomic change. The method does not wait for their tasks.
 
         Args:
             manifests: Either the paths of manifest files and directories, or manifests as dictionaries.
             namespace: The namespace for manifests that do not specify one.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `database-version`.
 
         Raises:
             InvalidSpec: A manifest is invalid or cannot be read. Nothing was changed.
-            Conflict: A manifest conflicts with another workload. Nothing was changed.
+            Conflict: A manifest conflicts with another workload, or has a risk. Nothing was changed.
         """
-        return AsyncRollout(await run_in_thread(lambda: self._blocking.apply(*manifests, namespace=namespace)))
+        return AsyncRollout(
+            await run_in_thread(lambda: self._blocking.apply(*manifests, namespace=namespace, accept=accept))
+        )
 
     async def preview(
         self, *manifests: str | PathLike[str] | Mapping[str, object], namespace: str | None = None

@@ -11,6 +11,7 @@ from cloudless.client.api.volumes import Volume, to_volume
 from cloudless.client.operations.backups.volumes import backups, restores
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
 from cloudless.client.operations.volumes.volume_paths import build_new_name
+from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import split_time, to_microseconds
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -65,13 +66,16 @@ class Backups(SessionBound):
         Raises:
             NotFound: The volume does not exist.
             Conflict: There is no target and no other node, or the volume is being moved or restored.
-            BackupError: The backup failed.
+            BackupError: The backup failed. Or it is stored, but a workload of the volume also writes to a host path
+                that nobody has excluded with `cloudless backup disable --host-path`.
             WaitTimeout: The backup has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
             namespace, name = self._session.resolve_volume(client, name, namespace)
             requested = backups.request_run(client, namespace, name)
-            return _to_backup(backups.wait_for_run(client, namespace, name, requested, timeout, verify=False))
+            row = backups.wait_for_run(client, namespace, name, requested, timeout, verify=False)
+            backups.require_no_omitted_paths(client, namespace, name)
+        return _to_backup(row)
 
     def restore(
         self,
@@ -88,8 +92,8 @@ class Backups(SessionBound):
     ) -> tuple[Volume, ...]:
         """Restore a volume from a backup, and return it, followed by the volumes that were restored together with it.
 
-        The volume's tasks restart with the restored data, and the previous data is kept as a copy. Repeating the call
-        has no further effect. With a `timeout` of 0, the method does not wait.
+        The method waits until the volume's tasks have restarted with the restored data, unless `timeout` is 0. The
+        previous data is kept as a copy. Repeating the call has no further effect.
 
         Args:
             backup_id: Restore this backup. Default: the newest good backup.
@@ -105,7 +109,8 @@ class Backups(SessionBound):
             AlreadyExists: A volume named `new_name` already exists.
             Conflict: The backup is unusable or ambiguous, no node is suitable, or the restore was canceled.
             BackupError: The restore failed, and the volume is unchanged.
-            WaitTimeout: The restore has not finished after `timeout`. It continues.
+            RolloutFailed: The data was restored, but a workload has failed or keeps crashing.
+            WaitTimeout: The restore has not finished after `timeout`, or a workload is not ready. Both continue.
         """
         selection = _parse_selection(backup_id, at, new_name) | {"node_id": node_id, "only": only, "again": again}
         with self._session.operation() as client:
@@ -118,6 +123,7 @@ class Backups(SessionBound):
             restores.require_not_aborted(name, volumes)
             if timeout:
                 volumes = restores.wait_restored(client, namespace, name, response.order, timeout)
+                wait_for_workloads(client, volumes, timeout)
         return tuple(map(to_volume, sorted(volumes, key=lambda volume: volume.name != name)))
 
 

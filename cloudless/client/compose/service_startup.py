@@ -11,13 +11,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
-from cloudless.client.compose.crash_watch import CRASHES_MIN, GRACE_PERIOD_S, CrashWatch
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks
 from cloudless.client.compose.observation import to_observed_project, to_observed_workload
 from cloudless.client.compose.service_lifecycle import restart_workload, start_workload
 from cloudless.client.operations.polling import POLL_INTERVAL_S_MIN, wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
 from cloudless.client.operations.wait_reporter import FailureReason
+from cloudless.client.operations.workloads.crash_watch import CRASHES_MIN, GRACE_PERIOD_S, CrashWatch
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.operations.workloads.rollouts import (
     RolloutTarget,
@@ -39,6 +39,7 @@ from cloudless.core.compose.plan.steps import RestartReason, StartupPlan
 from cloudless.core.compose.project import Project
 from cloudless.core.model import StartCondition
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.text.schedules import describe_next_run
 from cloudless.errors import RolloutFailed, WaitTimeout
 from cloudless.rpc.v1.objects_pb2 import START_CONDITION_COMPLETED, START_CONDITION_STARTED, StartAfter
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Workload
@@ -413,7 +414,8 @@ def _describe_monitoring(response: GetRolloutResponse) -> str:
 def _describe_state(workload: Workload) -> str:
     summary = workload.summary
     if summary.state == "SCHEDULED":
-        return "is scheduled"
+        schedule = workload.record.spec.schedule
+        return f"is scheduled; {describe_next_run(schedule.cron, schedule.time_zone, int(time.time() * 1000))}"
     if workload.record.spec.HasField("schedule") and not workload.record.spec.replicas:
         return "skipped: its schedule is suspended"
     if not summary.desired:

@@ -134,6 +134,5 @@ def _select_newest(view: View, volume: VolumeRecord, obstacle: str) -> RestoreSo
         name = qualified(volume.namespace, volume.name)
         raise Conflict(
             f"cannot clone volume {name}: {obstacle}, and {error.message}",
-            hint=f"run `cloudless protect {volume.namespace}`, "
-            f"or `cloudless backup run {name} --wait` if backups are enabled",
+            hint=f"run `cloudless protect {volume.namespace}`, or `cloudless backup run {name}` if backups are enabled",
         ) from error

@@ -35,3 +35,5 @@ class NamespaceRecord(Record):
     wal_window_s: float = 0.0
     state_deferred_until_ms: int = 0
     """Until this time, the first `protect` is expected to end with one upload of the cluster state."""
+    excluded_host_paths: tuple[str, ...] = ()
+    """The host paths whose missing backup does not make `backup run` fail."""

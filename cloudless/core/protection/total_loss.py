@@ -63,6 +63,9 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
     yield from ((result, note) for note in recovery.notes)
     if not recovery.recovery_point_ms:
         return
+    if _loses_all_volumes(view, namespace):
+        yield NO, f"no volume of the project has a backup in a target; run `cloudless protect {namespace}`"
+        return
     if recovery.state_saved_at_ms < find_last_change_ms(view, namespace):
         yield PARTLY, "the latest changes to the project's settings, secrets, images or folders are not stored yet"
     elif result == YES:
@@ -81,6 +84,16 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
     exception = ", except for the archived database commits" if restorable else ""
     yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}{exception}"
     yield from ((YES, text) for text in restorable)
+
+
+def _loses_all_volumes(view: View, namespace: str) -> bool:
+    """A volume whose own backups a user has disabled does not count."""
+    names = {volume.name for volume in catalog.list_volumes_with_data(view) if volume.namespace == namespace}
+    policies = (policy for policy in catalog.list_policies(view) if policy.namespace == namespace)
+    disabled = {policy.volume for policy in policies if not (policy.enabled or policy.inherits)}
+    repositories = catalog.list_repositories(view, namespace)
+    has_backup = any(other.snapshots and not catalog.find_storage_node(other) for other in repositories)
+    return bool(names - disabled) and not has_backup
 
 
 def _assess_workloads(view: View, namespace: str) -> Iterator[Finding]:

@@ -152,6 +152,7 @@ class GetStatusResponse(_message.Message):
     CLUSTER_PROBLEMS_OMITTED_FIELD_NUMBER: _builtins.int
     BACKUP_MISSING_FIELD_NUMBER: _builtins.int
     SILENCES_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     health: _builtins.str
     """"ok", "degraded" or "unavailable". A degraded cluster works, but it needs attention or may not survive another
     failure.
@@ -191,6 +192,8 @@ class GetStatusResponse(_message.Message):
     """The number of further problems that are not included in `cluster_problems`."""
     backup_missing: _builtins.bool
     """Whether the file of the last scheduled backup no longer exists."""
+    drill: _builtins.bool
+    """Whether this cluster is a recovery drill of the cluster that has the same ID. Since 0.15."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -266,10 +269,11 @@ class GetStatusResponse(_message.Message):
         cluster_problems_omitted: _builtins.int = ...,
         backup_missing: _builtins.bool = ...,
         silences: _abc.Iterable[_problem_pb2.ActiveSilence] | None = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_missing", b"backup_missing", "backup_problem", b"backup_problem", "cluster_problems", b"cluster_problems", "cluster_problems_omitted", b"cluster_problems_omitted", "coordinators", b"coordinators", "coordinators_away", b"coordinators_away", "digest", b"digest", "etcd_cluster_id", b"etcd_cluster_id", "etcd_db_bytes", b"etcd_db_bytes", "etcd_db_in_use_bytes", b"etcd_db_in_use_bytes", "etcd_leader_member_id", b"etcd_leader_member_id", "etcd_quota_bytes", b"etcd_quota_bytes", "etcd_raft_term", b"etcd_raft_term", "etcd_version", b"etcd_version", "feature_level", b"feature_level", "header", b"header", "health", b"health", "nodes_cordoned", b"nodes_cordoned", "nodes_offline", b"nodes_offline", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "nodes_unreached", b"nodes_unreached", "problems", b"problems", "quarantine", b"quarantine", "quarantined", b"quarantined", "quota_hours_left", b"quota_hours_left", "silences", b"silences", "task_problems", b"task_problems", "tasks_running", b"tasks_running", "tasks_total", b"tasks_total", "tasks_wanted", b"tasks_wanted", "version", b"version", "workloads_total", b"workloads_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_missing", b"backup_missing", "backup_problem", b"backup_problem", "cluster_problems", b"cluster_problems", "cluster_problems_omitted", b"cluster_problems_omitted", "coordinators", b"coordinators", "coordinators_away", b"coordinators_away", "digest", b"digest", "drill", b"drill", "etcd_cluster_id", b"etcd_cluster_id", "etcd_db_bytes", b"etcd_db_bytes", "etcd_db_in_use_bytes", b"etcd_db_in_use_bytes", "etcd_leader_member_id", b"etcd_leader_member_id", "etcd_quota_bytes", b"etcd_quota_bytes", "etcd_raft_term", b"etcd_raft_term", "etcd_version", b"etcd_version", "feature_level", b"feature_level", "header", b"header", "health", b"health", "nodes_cordoned", b"nodes_cordoned", "nodes_offline", b"nodes_offline", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "nodes_unreached", b"nodes_unreached", "problems", b"problems", "quarantine", b"quarantine", "quarantined", b"quarantined", "quota_hours_left", b"quota_hours_left", "silences", b"silences", "task_problems", b"task_problems", "tasks_running", b"tasks_running", "tasks_total", b"tasks_total", "tasks_wanted", b"tasks_wanted", "version", b"version", "workloads_total", b"workloads_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

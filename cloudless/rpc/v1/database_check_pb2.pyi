@@ -102,7 +102,7 @@ class CheckDatabasesResponse(_message.Message):
     def risks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DatabaseRisk]: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """One message for each service with PostgreSQL data whose new image could not be checked."""
+        """One message for each service whose data could not be searched. For a database with a new image, that is a risk."""
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

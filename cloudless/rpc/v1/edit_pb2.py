@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import workload_pb2 as cloudless_dot_rpc_dot_v1_dot_workload__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/edit.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"\xbe\x03\n\x13\x45\x64itWorkloadRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x42\n\x07set_env\x18\x04 \x03(\x0b\x32\x31.cloudless.rpc.v1.EditWorkloadRequest.SetEnvEntry\x12\x12\n\nremove_env\x18\x05 \x03(\t\x12\x12\n\x05image\x18\x06 \x01(\tH\x00\x88\x01\x01\x12\x15\n\x08replicas\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x08 \x01(\x08\x12+\n\x05route\x18\xba\t \x01(\x0b\x32\x1b.cloudless.rpc.v1.RouteEdit\x12\x15\n\x07running\x18\xbb\t \x01(\x08H\x02\x88\x01\x01\x12\x16\n\rupdate_source\x18\xbc\t \x01(\x08\x12\x13\n\nplan_token\x18\xbd\t \x01(\t\x1a-\n\x0bSetEnvEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x08\n\x06_imageB\x0b\n\t_replicasB\n\n\x08_running\"R\n\tRouteEdit\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\t\x12\x0b\n\x03tls\x18\x05 \x01(\t\"\xcd\x02\n\x14\x45\x64itWorkloadResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x04plan\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x12\n\ngeneration\x18\x04 \x01(\x03\x12\x0f\n\x07release\x18\x05 \x01(\x03\x12\x19\n\x11release_too_large\x18\x06 \x01(\x08\x12\x37\n\x0bother_plans\x18\xba\t \x03(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x13\n\nplan_token\x18\xbb\t \x01(\t\x12\x17\n\x0eupdates_source\x18\xbc\t \x01(\x08\x12\x19\n\x10\x63ompose_fragment\x18\xbd\t \x01(\t\"\xaa\x01\n\x12PlanRolloutRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12/\n\x06\x61\x63tion\x18\x04 \x01(\x0e\x32\x1f.cloudless.rpc.v1.RolloutAction\x12\x15\n\rto_generation\x18\x05 \x01(\x03\"\xa3\x01\n\x13PlanRolloutResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x04plan\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x17\n\x0ftask_generation\x18\x04 \x01(\x03\x32\xc8\x01\n\x0b\x45\x64itService\x12]\n\x0c\x45\x64itWorkload\x12%.cloudless.rpc.v1.EditWorkloadRequest\x1a&.cloudless.rpc.v1.EditWorkloadResponse\x12Z\n\x0bPlanRollout\x12$.cloudless.rpc.v1.PlanRolloutRequest\x1a%.cloudless.rpc.v1.PlanRolloutResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x63loudless/rpc/v1/edit.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"\xd7\x03\n\x13\x45\x64itWorkloadRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x42\n\x07set_env\x18\x04 \x03(\x0b\x32\x31.cloudless.rpc.v1.EditWorkloadRequest.SetEnvEntry\x12\x12\n\nremove_env\x18\x05 \x03(\t\x12\x12\n\x05image\x18\x06 \x01(\tH\x00\x88\x01\x01\x12\x15\n\x08replicas\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x08 \x01(\x08\x12+\n\x05route\x18\xba\t \x01(\x0b\x32\x1b.cloudless.rpc.v1.RouteEdit\x12\x15\n\x07running\x18\xbb\t \x01(\x08H\x02\x88\x01\x01\x12\x16\n\rupdate_source\x18\xbc\t \x01(\x08\x12\x13\n\nplan_token\x18\xbd\t \x01(\t\x12\x17\n\x0e\x61\x63\x63\x65pted_risks\x18\xce\x13 \x03(\t\x1a-\n\x0bSetEnvEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x08\n\x06_imageB\x0b\n\t_replicasB\n\n\x08_running\"R\n\tRouteEdit\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\t\x12\x0b\n\x03tls\x18\x05 \x01(\t\"\xfd\x02\n\x14\x45\x64itWorkloadResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x04plan\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x12\n\ngeneration\x18\x04 \x01(\x03\x12\x0f\n\x07release\x18\x05 \x01(\x03\x12\x19\n\x11release_too_large\x18\x06 \x01(\x08\x12\x37\n\x0bother_plans\x18\xba\t \x03(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x13\n\nplan_token\x18\xbb\t \x01(\t\x12\x17\n\x0eupdates_source\x18\xbc\t \x01(\x08\x12\x19\n\x10\x63ompose_fragment\x18\xbd\t \x01(\t\x12.\n\x05risks\x18\xce\x13 \x03(\x0b\x32\x1e.cloudless.rpc.v1.WorkloadRisk\"\xaa\x01\n\x12PlanRolloutRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12/\n\x06\x61\x63tion\x18\x04 \x01(\x0e\x32\x1f.cloudless.rpc.v1.RolloutAction\x12\x15\n\rto_generation\x18\x05 \x01(\x03\"\xd3\x01\n\x13PlanRolloutResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x04plan\x18\x02 \x01(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x17\n\x0ftask_generation\x18\x04 \x01(\x03\x12.\n\x05risks\x18\xce\x13 \x03(\x0b\x32\x1e.cloudless.rpc.v1.WorkloadRisk2\xc8\x01\n\x0b\x45\x64itService\x12]\n\x0c\x45\x64itWorkload\x12%.cloudless.rpc.v1.EditWorkloadRequest\x1a&.cloudless.rpc.v1.EditWorkloadResponse\x12Z\n\x0bPlanRollout\x12$.cloudless.rpc.v1.PlanRolloutRequest\x1a%.cloudless.rpc.v1.PlanRolloutResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,17 +36,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._loaded_options = None
   _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._serialized_options = b'8\001'
   _globals['_EDITWORKLOADREQUEST']._serialized_start=114
-  _globals['_EDITWORKLOADREQUEST']._serialized_end=560
-  _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._serialized_start=480
-  _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._serialized_end=525
-  _globals['_ROUTEEDIT']._serialized_start=562
-  _globals['_ROUTEEDIT']._serialized_end=644
-  _globals['_EDITWORKLOADRESPONSE']._serialized_start=647
-  _globals['_EDITWORKLOADRESPONSE']._serialized_end=980
-  _globals['_PLANROLLOUTREQUEST']._serialized_start=983
-  _globals['_PLANROLLOUTREQUEST']._serialized_end=1153
-  _globals['_PLANROLLOUTRESPONSE']._serialized_start=1156
-  _globals['_PLANROLLOUTRESPONSE']._serialized_end=1319
-  _globals['_EDITSERVICE']._serialized_start=1322
-  _globals['_EDITSERVICE']._serialized_end=1522
+  _globals['_EDITWORKLOADREQUEST']._serialized_end=585
+  _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._serialized_start=505
+  _globals['_EDITWORKLOADREQUEST_SETENVENTRY']._serialized_end=550
+  _globals['_ROUTEEDIT']._serialized_start=587
+  _globals['_ROUTEEDIT']._serialized_end=669
+  _globals['_EDITWORKLOADRESPONSE']._serialized_start=672
+  _globals['_EDITWORKLOADRESPONSE']._serialized_end=1053
+  _globals['_PLANROLLOUTREQUEST']._serialized_start=1056
+  _globals['_PLANROLLOUTREQUEST']._serialized_end=1226
+  _globals['_PLANROLLOUTRESPONSE']._serialized_start=1229
+  _globals['_PLANROLLOUTRESPONSE']._serialized_end=1440
+  _globals['_EDITSERVICE']._serialized_start=1443
+  _globals['_EDITSERVICE']._serialized_end=1643
 # @@protoc_insertion_point(module_scope)

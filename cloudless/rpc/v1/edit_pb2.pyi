@@ -56,6 +56,7 @@ class EditWorkloadRequest(_message.Message):
     RUNNING_FIELD_NUMBER: _builtins.int
     UPDATE_SOURCE_FIELD_NUMBER: _builtins.int
     PLAN_TOKEN_FIELD_NUMBER: _builtins.int
+    ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     name: _builtins.str
@@ -87,6 +88,10 @@ class EditWorkloadRequest(_message.Message):
     def route(self) -> Global___RouteEdit:
         """Cannot be combined with other changes. Since 0.12."""
 
+    @_builtins.property
+    def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """See ApplyWorkloadRequest.accepted_risks."""
+
     def __init__(
         self,
         *,
@@ -102,10 +107,11 @@ class EditWorkloadRequest(_message.Message):
         running: _builtins.bool | None = ...,
         update_source: _builtins.bool = ...,
         plan_token: _builtins.str = ...,
+        accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "_running", b"_running", "image", b"image", "options", b"options", "replicas", b"replicas", "route", b"route", "running", b"running"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "_running", b"_running", "dry_run", b"dry_run", "image", b"image", "name", b"name", "namespace", b"namespace", "options", b"options", "plan_token", b"plan_token", "remove_env", b"remove_env", "replicas", b"replicas", "route", b"route", "running", b"running", "set_env", b"set_env", "update_source", b"update_source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_image", b"_image", "_replicas", b"_replicas", "_running", b"_running", "accepted_risks", b"accepted_risks", "dry_run", b"dry_run", "image", b"image", "name", b"name", "namespace", b"namespace", "options", b"options", "plan_token", b"plan_token", "remove_env", b"remove_env", "replicas", b"replicas", "route", b"route", "running", b"running", "set_env", b"set_env", "update_source", b"update_source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__image: _TypeAlias = _typing.Literal["image"]  # noqa: Y015
     _WhichOneofArgType__image: _TypeAlias = _typing.Literal["_image", b"_image"]  # noqa: Y015
@@ -173,6 +179,7 @@ class EditWorkloadResponse(_message.Message):
     PLAN_TOKEN_FIELD_NUMBER: _builtins.int
     UPDATES_SOURCE_FIELD_NUMBER: _builtins.int
     COMPOSE_FRAGMENT_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the workload that the plan is based on, for use with `if_revision`. Set only in a dry run."""
     generation: _builtins.int
@@ -196,6 +203,10 @@ class EditWorkloadResponse(_message.Message):
     def other_plans(self) -> _containers.RepeatedCompositeFieldContainer[_workload_pb2.PlannedWorkload]:
         """The other services that the request changes or starts. This field and the following are set only in a dry run."""
 
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedCompositeFieldContainer[_workload_pb2.WorkloadRisk]:
+        """Since 0.15."""
+
     def __init__(
         self,
         *,
@@ -209,10 +220,11 @@ class EditWorkloadResponse(_message.Message):
         plan_token: _builtins.str = ...,
         updates_source: _builtins.bool = ...,
         compose_fragment: _builtins.str = ...,
+        risks: _abc.Iterable[_workload_pb2.WorkloadRisk] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_fragment", b"compose_fragment", "generation", b"generation", "header", b"header", "other_plans", b"other_plans", "plan", b"plan", "plan_token", b"plan_token", "release", b"release", "release_too_large", b"release_too_large", "revision", b"revision", "updates_source", b"updates_source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_fragment", b"compose_fragment", "generation", b"generation", "header", b"header", "other_plans", b"other_plans", "plan", b"plan", "plan_token", b"plan_token", "release", b"release", "release_too_large", b"release_too_large", "revision", b"revision", "risks", b"risks", "updates_source", b"updates_source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -261,6 +273,7 @@ class PlanRolloutResponse(_message.Message):
     PLAN_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     TASK_GENERATION_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """The revision of the workload that the plan is based on, for use with `if_revision`."""
     task_generation: _builtins.int
@@ -269,6 +282,10 @@ class PlanRolloutResponse(_message.Message):
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
     def plan(self) -> _workload_pb2.PlannedWorkload: ...
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedCompositeFieldContainer[_workload_pb2.WorkloadRisk]:
+        """The risks of a restart that deploys another image. Since 0.15."""
+
     def __init__(
         self,
         *,
@@ -276,10 +293,11 @@ class PlanRolloutResponse(_message.Message):
         plan: _workload_pb2.PlannedWorkload | None = ...,
         revision: _builtins.int = ...,
         task_generation: _builtins.int = ...,
+        risks: _abc.Iterable[_workload_pb2.WorkloadRisk] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan", "revision", b"revision", "task_generation", b"task_generation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "plan", b"plan", "revision", b"revision", "risks", b"risks", "task_generation", b"task_generation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import workload_pb2 as cloudless_dot_rpc_dot_v1_dot_workload__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/rpc/v1/image.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"l\n\x19ListDeployedImagesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07refresh\x18\x03 \x01(\x08\"\x7f\n\x1aListDeployedImagesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x06images\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.DeployedImage\"\xdb\x01\n\rDeployedImage\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x11\n\tworkloads\x18\x03 \x03(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x17\n\x0f\x64\x65ployed_digest\x18\x05 \x01(\t\x12\x17\n\x0fregistry_digest\x18\x06 \x01(\t\x12\x16\n\x0emulti_platform\x18\x07 \x01(\x08\x12\x15\n\rchecked_at_ms\x18\x08 \x01(\x03\x12\r\n\x05notes\x18\t \x03(\t\x12\x16\n\x0eupdate_command\x18\n \x01(\t\"\x98\x02\n\x12UpdateImageRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x0e\n\x06\x64igest\x18\x05 \x01(\t\x12U\n\x11planned_revisions\x18\x06 \x03(\x0b\x32:.cloudless.rpc.v1.UpdateImageRequest.PlannedRevisionsEntry\x1a\x37\n\x15PlannedRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xc7\x03\n\x13UpdateImageResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x30\n\x05plans\x18\x03 \x03(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12V\n\x11planned_revisions\x18\x04 \x03(\x0b\x32;.cloudless.rpc.v1.UpdateImageResponse.PlannedRevisionsEntry\x12K\n\x0bgenerations\x18\x05 \x03(\x0b\x32\x36.cloudless.rpc.v1.UpdateImageResponse.GenerationsEntry\x12\x0f\n\x07release\x18\x06 \x01(\x03\x12\x19\n\x11release_too_large\x18\x07 \x01(\x08\x1a\x37\n\x15PlannedRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a\x32\n\x10GenerationsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"h\n\x16SetImageNoticesRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\"K\n\x17SetImageNoticesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader2\xc3\x02\n\x0cImageService\x12o\n\x12ListDeployedImages\x12+.cloudless.rpc.v1.ListDeployedImagesRequest\x1a,.cloudless.rpc.v1.ListDeployedImagesResponse\x12Z\n\x0bUpdateImage\x12$.cloudless.rpc.v1.UpdateImageRequest\x1a%.cloudless.rpc.v1.UpdateImageResponse\x12\x66\n\x0fSetImageNotices\x12(.cloudless.rpc.v1.SetImageNoticesRequest\x1a).cloudless.rpc.v1.SetImageNoticesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/rpc/v1/image.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1f\x63loudless/rpc/v1/workload.proto\"l\n\x19ListDeployedImagesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07refresh\x18\x03 \x01(\x08\"\x7f\n\x1aListDeployedImagesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x06images\x18\x02 \x03(\x0b\x32\x1f.cloudless.rpc.v1.DeployedImage\"\xdb\x01\n\rDeployedImage\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x11\n\tworkloads\x18\x03 \x03(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x17\n\x0f\x64\x65ployed_digest\x18\x05 \x01(\t\x12\x17\n\x0fregistry_digest\x18\x06 \x01(\t\x12\x16\n\x0emulti_platform\x18\x07 \x01(\x08\x12\x15\n\rchecked_at_ms\x18\x08 \x01(\x03\x12\r\n\x05notes\x18\t \x03(\t\x12\x16\n\x0eupdate_command\x18\n \x01(\t\"\xb1\x02\n\x12UpdateImageRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x0e\n\x06\x64igest\x18\x05 \x01(\t\x12U\n\x11planned_revisions\x18\x06 \x03(\x0b\x32:.cloudless.rpc.v1.UpdateImageRequest.PlannedRevisionsEntry\x12\x17\n\x0e\x61\x63\x63\x65pted_risks\x18\xce\x13 \x03(\t\x1a\x37\n\x15PlannedRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xf7\x03\n\x13UpdateImageResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x30\n\x05plans\x18\x03 \x03(\x0b\x32!.cloudless.rpc.v1.PlannedWorkload\x12V\n\x11planned_revisions\x18\x04 \x03(\x0b\x32;.cloudless.rpc.v1.UpdateImageResponse.PlannedRevisionsEntry\x12K\n\x0bgenerations\x18\x05 \x03(\x0b\x32\x36.cloudless.rpc.v1.UpdateImageResponse.GenerationsEntry\x12\x0f\n\x07release\x18\x06 \x01(\x03\x12\x19\n\x11release_too_large\x18\x07 \x01(\x08\x12.\n\x05risks\x18\xce\x13 \x03(\x0b\x32\x1e.cloudless.rpc.v1.WorkloadRisk\x1a\x37\n\x15PlannedRevisionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a\x32\n\x10GenerationsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"h\n\x16SetImageNoticesRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\"K\n\x17SetImageNoticesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader2\xc3\x02\n\x0cImageService\x12o\n\x12ListDeployedImages\x12+.cloudless.rpc.v1.ListDeployedImagesRequest\x1a,.cloudless.rpc.v1.ListDeployedImagesResponse\x12Z\n\x0bUpdateImage\x12$.cloudless.rpc.v1.UpdateImageRequest\x1a%.cloudless.rpc.v1.UpdateImageResponse\x12\x66\n\x0fSetImageNotices\x12(.cloudless.rpc.v1.SetImageNoticesRequest\x1a).cloudless.rpc.v1.SetImageNoticesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,19 +46,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DEPLOYEDIMAGE']._serialized_start=354
   _globals['_DEPLOYEDIMAGE']._serialized_end=573
   _globals['_UPDATEIMAGEREQUEST']._serialized_start=576
-  _globals['_UPDATEIMAGEREQUEST']._serialized_end=856
-  _globals['_UPDATEIMAGEREQUEST_PLANNEDREVISIONSENTRY']._serialized_start=801
-  _globals['_UPDATEIMAGEREQUEST_PLANNEDREVISIONSENTRY']._serialized_end=856
-  _globals['_UPDATEIMAGERESPONSE']._serialized_start=859
-  _globals['_UPDATEIMAGERESPONSE']._serialized_end=1314
-  _globals['_UPDATEIMAGERESPONSE_PLANNEDREVISIONSENTRY']._serialized_start=801
-  _globals['_UPDATEIMAGERESPONSE_PLANNEDREVISIONSENTRY']._serialized_end=856
-  _globals['_UPDATEIMAGERESPONSE_GENERATIONSENTRY']._serialized_start=1264
-  _globals['_UPDATEIMAGERESPONSE_GENERATIONSENTRY']._serialized_end=1314
-  _globals['_SETIMAGENOTICESREQUEST']._serialized_start=1316
-  _globals['_SETIMAGENOTICESREQUEST']._serialized_end=1420
-  _globals['_SETIMAGENOTICESRESPONSE']._serialized_start=1422
-  _globals['_SETIMAGENOTICESRESPONSE']._serialized_end=1497
-  _globals['_IMAGESERVICE']._serialized_start=1500
-  _globals['_IMAGESERVICE']._serialized_end=1823
+  _globals['_UPDATEIMAGEREQUEST']._serialized_end=881
+  _globals['_UPDATEIMAGEREQUEST_PLANNEDREVISIONSENTRY']._serialized_start=826
+  _globals['_UPDATEIMAGEREQUEST_PLANNEDREVISIONSENTRY']._serialized_end=881
+  _globals['_UPDATEIMAGERESPONSE']._serialized_start=884
+  _globals['_UPDATEIMAGERESPONSE']._serialized_end=1387
+  _globals['_UPDATEIMAGERESPONSE_PLANNEDREVISIONSENTRY']._serialized_start=826
+  _globals['_UPDATEIMAGERESPONSE_PLANNEDREVISIONSENTRY']._serialized_end=881
+  _globals['_UPDATEIMAGERESPONSE_GENERATIONSENTRY']._serialized_start=1337
+  _globals['_UPDATEIMAGERESPONSE_GENERATIONSENTRY']._serialized_end=1387
+  _globals['_SETIMAGENOTICESREQUEST']._serialized_start=1389
+  _globals['_SETIMAGENOTICESREQUEST']._serialized_end=1493
+  _globals['_SETIMAGENOTICESRESPONSE']._serialized_start=1495
+  _globals['_SETIMAGENOTICESRESPONSE']._serialized_end=1570
+  _globals['_IMAGESERVICE']._serialized_start=1573
+  _globals['_IMAGESERVICE']._serialized_end=1896
 # @@protoc_insertion_point(module_scope)

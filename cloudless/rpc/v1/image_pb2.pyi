@@ -161,6 +161,7 @@ class UpdateImageRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
     PLANNED_REVISIONS_FIELD_NUMBER: _builtins.int
+    ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """Default: "default"."""
     image: _builtins.str
@@ -175,6 +176,10 @@ class UpdateImageRequest(_message.Message):
     def planned_revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The revisions from the dry run. If set, the update fails unless it changes exactly these workloads and revisions."""
 
+    @_builtins.property
+    def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """See ApplyWorkloadRequest.accepted_risks."""
+
     def __init__(
         self,
         *,
@@ -184,10 +189,11 @@ class UpdateImageRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         digest: _builtins.str = ...,
         planned_revisions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "dry_run", b"dry_run", "image", b"image", "namespace", b"namespace", "options", b"options", "planned_revisions", b"planned_revisions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_risks", b"accepted_risks", "digest", b"digest", "dry_run", b"dry_run", "image", b"image", "namespace", b"namespace", "options", b"options", "planned_revisions", b"planned_revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -244,6 +250,7 @@ class UpdateImageResponse(_message.Message):
     GENERATIONS_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     RELEASE_TOO_LARGE_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
     release: _builtins.int
     """See ApplyWorkloadResponse.release."""
@@ -263,6 +270,10 @@ class UpdateImageResponse(_message.Message):
     def generations(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The generations to wait for with GetRollout, by workload name. Not set in a dry run."""
 
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedCompositeFieldContainer[_workload_pb2.WorkloadRisk]:
+        """Set only in a dry run. Since 0.15."""
+
     def __init__(
         self,
         *,
@@ -273,10 +284,11 @@ class UpdateImageResponse(_message.Message):
         generations: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         release: _builtins.int = ...,
         release_too_large: _builtins.bool = ...,
+        risks: _abc.Iterable[_workload_pb2.WorkloadRisk] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "generations", b"generations", "header", b"header", "planned_revisions", b"planned_revisions", "plans", b"plans", "release", b"release", "release_too_large", b"release_too_large"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "generations", b"generations", "header", b"header", "planned_revisions", b"planned_revisions", "plans", b"plans", "release", b"release", "release_too_large", b"release_too_large", "risks", b"risks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

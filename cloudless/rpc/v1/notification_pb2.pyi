@@ -140,7 +140,7 @@ class DestinationInfo(_message.Message):
     last_error: _builtins.str
     """The error of the last delivery. Empty if that delivery succeeded."""
     paused: _builtins.bool
-    """Whether nothing is sent because the cluster's automation is paused."""
+    """Whether nothing is sent, because this is a drill, or because heartbeats wait until a recovered cluster is resumed."""
     image_updates: _builtins.bool
     """Whether the destination receives a daily summary of image updates. Since 0.12."""
     def __init__(

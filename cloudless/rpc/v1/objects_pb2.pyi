@@ -898,7 +898,7 @@ class ClusterRecord(_message.Message):
     common_ports_freed: _builtins.bool
     """Whether all coordinators must use the ports 7380 to 7383 instead of 8080, 8081, 9090 and 3000. Since 0.7."""
     automation_paused: _builtins.bool
-    """Whether schedules, backups, pruning and notifications are paused after a recovery. Since 0.9."""
+    """Whether backups, schedules, heartbeats and DNS updates are paused after a recovery. Since 0.9."""
     recovering: _builtins.bool
     """Whether tasks wait until the images and volumes of a restored cluster have been downloaded. Since 0.9."""
     restored_from: _builtins.str
@@ -2143,6 +2143,7 @@ class VolumeRecord(_message.Message):
     MOVE_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLACED_ID_FIELD_NUMBER: _builtins.int
+    HAS_DATA_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
     PROTECTION_FIELD_NUMBER: _builtins.int
     SWITCH_FIELD_NUMBER: _builtins.int
@@ -2171,6 +2172,8 @@ class VolumeRecord(_message.Message):
     """Image volumes only: the kind of database that it contains, as last reported by its agent."""
     replaced_id: _builtins.str
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
+    has_data: _builtins.bool
+    """Image volumes only: whether its agent has ever reported files in it. Since 0.15."""
     snapshot_error: _builtins.str
     chosen_at_ms: _builtins.int
     """When a user first replaced the data on purpose, or 0 if the data may have started empty. Since 0.14."""
@@ -2219,6 +2222,7 @@ class VolumeRecord(_message.Message):
         move: Global___VolumeMove | None = ...,
         database: _builtins.str = ...,
         replaced_id: _builtins.str = ...,
+        has_data: _builtins.bool = ...,
         restore: Global___VolumeRestore | None = ...,
         protection: Global___VolumeProtection | None = ...,
         switch: Global___VolumeSwitch | None = ...,
@@ -2233,7 +2237,7 @@ class VolumeRecord(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["move", b"move", "other_version", b"other_version", "protection", b"protection", "restore", b"restore", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "chosen_at_ms", b"chosen_at_ms", "created_at_ms", b"created_at_ms", "database", b"database", "evacuated_at_ms", b"evacuated_at_ms", "failovers", b"failovers", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted_releases", b"admitted_releases", "agent_id", b"agent_id", "chosen_at_ms", b"chosen_at_ms", "created_at_ms", b"created_at_ms", "database", b"database", "evacuated_at_ms", b"evacuated_at_ms", "failovers", b"failovers", "has_data", b"has_data", "hostnames", b"hostnames", "id", b"id", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "protection", b"protection", "released_at_ms", b"released_at_ms", "replaced_id", b"replaced_id", "restore", b"restore", "snapshot_error", b"snapshot_error", "switch", b"switch", "undo_snapshots", b"undo_snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4724,6 +4728,7 @@ class NamespaceRecord(_message.Message):
     WAL_VOLUMES_FIELD_NUMBER: _builtins.int
     WAL_WINDOW_S_FIELD_NUMBER: _builtins.int
     STATE_DEFERRED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_HOST_PATHS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     privileged: _builtins.bool
     """Whether users who are restricted to this namespace may request root, host paths and other privileges."""
@@ -4749,6 +4754,10 @@ class NamespaceRecord(_message.Message):
     def wal_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The PostgreSQL volumes whose write-ahead log is archived. Since 0.13."""
 
+    @_builtins.property
+    def excluded_host_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The host paths that a user has excluded from backups. Since 0.15."""
+
     def __init__(
         self,
         *,
@@ -4763,10 +4772,11 @@ class NamespaceRecord(_message.Message):
         wal_volumes: _abc.Iterable[_builtins.str] | None = ...,
         wal_window_s: _builtins.float = ...,
         state_deferred_until_ms: _builtins.int = ...,
+        excluded_host_paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume_protection", b"volume_protection"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "state_deferred_until_ms", b"state_deferred_until_ms", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded_host_paths", b"excluded_host_paths", "excluded_volumes", b"excluded_volumes", "name", b"name", "priority_max", b"priority_max", "privileged", b"privileged", "protected_at_ms", b"protected_at_ms", "standbys_declined", b"standbys_declined", "state_deferred_until_ms", b"state_deferred_until_ms", "updated_at_ms", b"updated_at_ms", "volume_protection", b"volume_protection", "wal_volumes", b"wal_volumes", "wal_window_s", b"wal_window_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5539,6 +5549,7 @@ class TaskDesired(_message.Message):
     FOLDER_TIMES_MS_FIELD_NUMBER: _builtins.int
     KEEPS_IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     RESUMES_FIELD_NUMBER: _builtins.int
+    DISCARDS_WRITABLE_LAYER_FIELD_NUMBER: _builtins.int
     OWNER_TASK_ID_FIELD_NUMBER: _builtins.int
     OVERLAPPED_TASK_ID_FIELD_NUMBER: _builtins.int
     PREFETCH_FIELD_NUMBER: _builtins.int
@@ -5583,6 +5594,8 @@ class TaskDesired(_message.Message):
     """Whether the paths that the image declares with VOLUME survive an update. Set only in assignments to agents."""
     resumes: _builtins.bool
     """Whether the task belongs to the workload's `resumed_generation`. Set only in assignments to agents."""
+    discards_writable_layer: _builtins.bool
+    """A restart discards the container's files even with `keeps_image_volumes`. Set only in assignments. Since 0.15."""
     owner_task_id: _builtins.str
     """For a sidecar, the task whose namespaces it joins."""
     overlapped_task_id: _builtins.str
@@ -5664,6 +5677,7 @@ class TaskDesired(_message.Message):
         folder_times_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         keeps_image_volumes: _builtins.bool = ...,
         resumes: _builtins.bool = ...,
+        discards_writable_layer: _builtins.bool = ...,
         owner_task_id: _builtins.str = ...,
         overlapped_task_id: _builtins.str = ...,
         prefetch: Global___PrefetchRequest | None = ...,
@@ -5683,7 +5697,7 @@ class TaskDesired(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -8764,7 +8778,7 @@ class PreviewSettings(_message.Message):
     domain: _builtins.str
     """A preview is served at NAME.DOMAIN."""
     allow_outbound: _builtins.bool
-    """Whether a preview with data may connect to the internet."""
+    """Whether a preview may connect to the internet."""
     memory_mb: _builtins.int
     """The limit for each task. Default: 1024."""
     disk_mb: _builtins.int
@@ -8779,7 +8793,7 @@ class PreviewSettings(_message.Message):
     def secrets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The address ranges of the visitors. If empty, a preview with data requires a login from the secret `preview-login`."""
+        """The address ranges of the visitors. If empty, a preview requires a login from the secret `preview-login`."""
 
     def __init__(
         self,

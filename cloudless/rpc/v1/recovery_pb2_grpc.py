@@ -58,7 +58,7 @@ class RecoveryServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ResumeAutomation(self, request, context):
-        """Resume the schedules, backups, pruning and notifications of a recovered cluster.
+        """Resume the schedules, backups, pruning, heartbeats and DNS updates of a recovered cluster.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -987,9 +987,13 @@ class DisableVolumeBackupsRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
+    UNDO_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """As in EnableVolumeBackupsRequest."""
     volume: _builtins.str
+    """An absolute path instead of a name excludes that host path, which removes it from `omitted_host_paths`. Since 0.15."""
+    undo: _builtins.bool
+    """Remove the exclusion of the host path in `volume`. Since 0.15."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -998,10 +1002,11 @@ class DisableVolumeBackupsRequest(_message.Message):
         options: _common_pb2.WriteOptions | None = ...,
         namespace: _builtins.str = ...,
         volume: _builtins.str = ...,
+        undo: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "options", b"options", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace", b"namespace", "options", b"options", "undo", b"undo", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1252,6 +1257,30 @@ class TargetRecovery(_message.Message):
 Global___TargetRecovery: _TypeAlias = TargetRecovery  # noqa: Y015
 
 @_typing.final
+class OmittedHostPath(_message.Message):
+    """A writable host path with data. Backups never include it. Since 0.15."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    path: _builtins.str
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        path: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OmittedHostPath: _TypeAlias = OmittedHostPath  # noqa: Y015
+
+@_typing.final
 class ListVolumeBackupsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1259,6 +1288,7 @@ class ListVolumeBackupsResponse(_message.Message):
     REPOSITORIES_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
     RECOVERY_FIELD_NUMBER: _builtins.int
+    OMITTED_HOST_PATHS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1269,6 +1299,12 @@ class ListVolumeBackupsResponse(_message.Message):
 
     @_builtins.property
     def recovery(self) -> _containers.RepeatedCompositeFieldContainer[Global___TargetRecovery]: ...
+    @_builtins.property
+    def omitted_host_paths(self) -> _containers.RepeatedCompositeFieldContainer[Global___OmittedHostPath]:
+        """The host paths that nobody has excluded, in the selected namespace or in the workloads of the selected volume. A
+        backup of the selection is complete only if there are none. Empty without a namespace. Since 0.15.
+        """
+
     def __init__(
         self,
         *,
@@ -1276,10 +1312,11 @@ class ListVolumeBackupsResponse(_message.Message):
         repositories: _abc.Iterable[Global___BackupRepositoryInfo] | None = ...,
         policies: _abc.Iterable[_objects_pb2.BackupPolicy] | None = ...,
         recovery: _abc.Iterable[Global___TargetRecovery] | None = ...,
+        omitted_host_paths: _abc.Iterable[Global___OmittedHostPath] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "policies", b"policies", "recovery", b"recovery", "repositories", b"repositories"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "omitted_host_paths", b"omitted_host_paths", "policies", b"policies", "recovery", b"recovery", "repositories", b"repositories"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

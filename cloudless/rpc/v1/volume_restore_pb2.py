@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import volume_pb2 as cloudless_dot_rpc_dot_v1_dot_volume__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/rpc/v1/volume_restore.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1d\x63loudless/rpc/v1/volume.proto\"\xef\x01\n\x1aRestoreVolumeBackupRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12\n\n\x02id\x18\x05 \x01(\t\x12\x10\n\x08new_name\x18\x06 \x01(\t\x12\x0f\n\x07node_id\x18\x07 \x01(\t\x12\x0c\n\x04only\x18\x08 \x01(\x08\x12\r\n\x05\x61gain\x18\t \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\n \x01(\x08\x12\x13\n\x0b\x65xcluded_us\x18\x0b \x01(\x05\"\xcc\x01\n\x1bRestoreVolumeBackupResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x07volumes\x18\x02 \x03(\x0b\x32\".cloudless.rpc.v1.PersistentVolume\x12\r\n\x05order\x18\x03 \x01(\t\x12\x11\n\tunchanged\x18\x04 \x01(\x08\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x12\n\nmismatches\x18\x06 \x03(\t\"\x9f\x01\n\x12\x43loneVolumeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\rnew_namespace\x18\x04 \x01(\t\x12\x10\n\x08new_name\x18\x05 \x01(\t\x12\x0e\n\x05\x61t_ms\x18\xec\x0e \x01(\x03\"V\n\x13\x43loneVolumeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\r\n\x05order\x18\x02 \x01(\t\"n\n\x1a\x43\x61ncelVolumeRestoreRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"a\n\x1b\x43\x61ncelVolumeRestoreResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x10\n\x08\x63\x61nceled\x18\x02 \x01(\x08\"\x8b\x01\n\x18UndoVolumeRestoreRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04only\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\"]\n\x11\x42\x61\x63kupPathRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\t\"z\n\x11\x42\x61\x63kupPathSummary\x12\x11\n\tbackup_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x02 \x01(\x03\x12\x14\n\x0cis_directory\x18\x03 \x01(\x08\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12\x10\n\x08warnings\x18\x05 \x03(\t\"k\n\x0c\x42\x61\x63kedUpFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x16\n\x0emodified_at_ms\x18\x04 \x01(\x03\x12\x13\n\x0blink_target\x18\x05 \x01(\t\"~\n\x17ListBackupFilesResponse\x12\x34\n\x07summary\x18\x01 \x01(\x0b\x32#.cloudless.rpc.v1.BackupPathSummary\x12-\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.BackedUpFile\"~\n\x1a\x44ownloadBackupFileResponse\x12\x36\n\x07summary\x18\x01 \x01(\x0b\x32#.cloudless.rpc.v1.BackupPathSummaryH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06sha256\x18\x03 \x01(\x0cH\x00\x42\x06\n\x04\x62ody\"\\\n\x13\x45xportVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x04 \x01(\x01\"\xb4\x01\n\x14\x45xportVolumeResponse\x12\x41\n\x07summary\x18\x01 \x01(\x0b\x32..cloudless.rpc.v1.ExportVolumeResponse.SummaryH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06sha256\x18\x03 \x01(\x0cH\x00\x1a/\n\x07Summary\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x10\n\x08\x66reeze_s\x18\x02 \x01(\x01\x42\x06\n\x04\x62ody2\xfb\x05\n\x14VolumeRestoreService\x12r\n\x13RestoreVolumeBackup\x12,.cloudless.rpc.v1.RestoreVolumeBackupRequest\x1a-.cloudless.rpc.v1.RestoreVolumeBackupResponse\x12Z\n\x0b\x43loneVolume\x12$.cloudless.rpc.v1.CloneVolumeRequest\x1a%.cloudless.rpc.v1.CloneVolumeResponse\x12r\n\x13\x43\x61ncelVolumeRestore\x12,.cloudless.rpc.v1.CancelVolumeRestoreRequest\x1a-.cloudless.rpc.v1.CancelVolumeRestoreResponse\x12n\n\x11UndoVolumeRestore\x12*.cloudless.rpc.v1.UndoVolumeRestoreRequest\x1a-.cloudless.rpc.v1.RestoreVolumeBackupResponse\x12\x63\n\x0fListBackupFiles\x12#.cloudless.rpc.v1.BackupPathRequest\x1a).cloudless.rpc.v1.ListBackupFilesResponse0\x01\x12i\n\x12\x44ownloadBackupFile\x12#.cloudless.rpc.v1.BackupPathRequest\x1a,.cloudless.rpc.v1.DownloadBackupFileResponse0\x01\x12_\n\x0c\x45xportVolume\x12%.cloudless.rpc.v1.ExportVolumeRequest\x1a&.cloudless.rpc.v1.ExportVolumeResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/rpc/v1/volume_restore.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1d\x63loudless/rpc/v1/volume.proto\"\xef\x01\n\x1aRestoreVolumeBackupRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12\n\n\x02id\x18\x05 \x01(\t\x12\x10\n\x08new_name\x18\x06 \x01(\t\x12\x0f\n\x07node_id\x18\x07 \x01(\t\x12\x0c\n\x04only\x18\x08 \x01(\x08\x12\r\n\x05\x61gain\x18\t \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\n \x01(\x08\x12\x13\n\x0b\x65xcluded_us\x18\x0b \x01(\x05\"\xcc\x01\n\x1bRestoreVolumeBackupResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x07volumes\x18\x02 \x03(\x0b\x32\".cloudless.rpc.v1.PersistentVolume\x12\r\n\x05order\x18\x03 \x01(\t\x12\x11\n\tunchanged\x18\x04 \x01(\x08\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x12\n\nmismatches\x18\x06 \x03(\t\"\xcd\x01\n\x12\x43loneVolumeRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\rnew_namespace\x18\x04 \x01(\t\x12\x10\n\x08new_name\x18\x05 \x01(\t\x12\x0e\n\x05\x61t_ms\x18\xec\x0e \x01(\x03\x12\x13\n\nshare_data\x18\xed\x0e \x01(\x08\x12\x17\n\x0e\x61llow_outbound\x18\xee\x0e \x01(\x08\"V\n\x13\x43loneVolumeResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\r\n\x05order\x18\x02 \x01(\t\"n\n\x1a\x43\x61ncelVolumeRestoreRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\"a\n\x1b\x43\x61ncelVolumeRestoreResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x10\n\x08\x63\x61nceled\x18\x02 \x01(\x08\"\x8b\x01\n\x18UndoVolumeRestoreRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04only\x18\x04 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x05 \x01(\x08\"]\n\x11\x42\x61\x63kupPathRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\t\"z\n\x11\x42\x61\x63kupPathSummary\x12\x11\n\tbackup_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x02 \x01(\x03\x12\x14\n\x0cis_directory\x18\x03 \x01(\x08\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12\x10\n\x08warnings\x18\x05 \x03(\t\"k\n\x0c\x42\x61\x63kedUpFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x16\n\x0emodified_at_ms\x18\x04 \x01(\x03\x12\x13\n\x0blink_target\x18\x05 \x01(\t\"~\n\x17ListBackupFilesResponse\x12\x34\n\x07summary\x18\x01 \x01(\x0b\x32#.cloudless.rpc.v1.BackupPathSummary\x12-\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.BackedUpFile\"~\n\x1a\x44ownloadBackupFileResponse\x12\x36\n\x07summary\x18\x01 \x01(\x0b\x32#.cloudless.rpc.v1.BackupPathSummaryH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06sha256\x18\x03 \x01(\x0cH\x00\x42\x06\n\x04\x62ody\"\\\n\x13\x45xportVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x18\n\x10\x66reeze_timeout_s\x18\x04 \x01(\x01\"\xb4\x01\n\x14\x45xportVolumeResponse\x12\x41\n\x07summary\x18\x01 \x01(\x0b\x32..cloudless.rpc.v1.ExportVolumeResponse.SummaryH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06sha256\x18\x03 \x01(\x0cH\x00\x1a/\n\x07Summary\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x10\n\x08\x66reeze_s\x18\x02 \x01(\x01\x42\x06\n\x04\x62ody2\xfb\x05\n\x14VolumeRestoreService\x12r\n\x13RestoreVolumeBackup\x12,.cloudless.rpc.v1.RestoreVolumeBackupRequest\x1a-.cloudless.rpc.v1.RestoreVolumeBackupResponse\x12Z\n\x0b\x43loneVolume\x12$.cloudless.rpc.v1.CloneVolumeRequest\x1a%.cloudless.rpc.v1.CloneVolumeResponse\x12r\n\x13\x43\x61ncelVolumeRestore\x12,.cloudless.rpc.v1.CancelVolumeRestoreRequest\x1a-.cloudless.rpc.v1.CancelVolumeRestoreResponse\x12n\n\x11UndoVolumeRestore\x12*.cloudless.rpc.v1.UndoVolumeRestoreRequest\x1a-.cloudless.rpc.v1.RestoreVolumeBackupResponse\x12\x63\n\x0fListBackupFiles\x12#.cloudless.rpc.v1.BackupPathRequest\x1a).cloudless.rpc.v1.ListBackupFilesResponse0\x01\x12i\n\x12\x44ownloadBackupFile\x12#.cloudless.rpc.v1.BackupPathRequest\x1a,.cloudless.rpc.v1.DownloadBackupFileResponse0\x01\x12_\n\x0c\x45xportVolume\x12%.cloudless.rpc.v1.ExportVolumeRequest\x1a&.cloudless.rpc.v1.ExportVolumeResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,31 +38,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTOREVOLUMEBACKUPRESPONSE']._serialized_start=364
   _globals['_RESTOREVOLUMEBACKUPRESPONSE']._serialized_end=568
   _globals['_CLONEVOLUMEREQUEST']._serialized_start=571
-  _globals['_CLONEVOLUMEREQUEST']._serialized_end=730
-  _globals['_CLONEVOLUMERESPONSE']._serialized_start=732
-  _globals['_CLONEVOLUMERESPONSE']._serialized_end=818
-  _globals['_CANCELVOLUMERESTOREREQUEST']._serialized_start=820
-  _globals['_CANCELVOLUMERESTOREREQUEST']._serialized_end=930
-  _globals['_CANCELVOLUMERESTORERESPONSE']._serialized_start=932
-  _globals['_CANCELVOLUMERESTORERESPONSE']._serialized_end=1029
-  _globals['_UNDOVOLUMERESTOREREQUEST']._serialized_start=1032
-  _globals['_UNDOVOLUMERESTOREREQUEST']._serialized_end=1171
-  _globals['_BACKUPPATHREQUEST']._serialized_start=1173
-  _globals['_BACKUPPATHREQUEST']._serialized_end=1266
-  _globals['_BACKUPPATHSUMMARY']._serialized_start=1268
-  _globals['_BACKUPPATHSUMMARY']._serialized_end=1390
-  _globals['_BACKEDUPFILE']._serialized_start=1392
-  _globals['_BACKEDUPFILE']._serialized_end=1499
-  _globals['_LISTBACKUPFILESRESPONSE']._serialized_start=1501
-  _globals['_LISTBACKUPFILESRESPONSE']._serialized_end=1627
-  _globals['_DOWNLOADBACKUPFILERESPONSE']._serialized_start=1629
-  _globals['_DOWNLOADBACKUPFILERESPONSE']._serialized_end=1755
-  _globals['_EXPORTVOLUMEREQUEST']._serialized_start=1757
-  _globals['_EXPORTVOLUMEREQUEST']._serialized_end=1849
-  _globals['_EXPORTVOLUMERESPONSE']._serialized_start=1852
-  _globals['_EXPORTVOLUMERESPONSE']._serialized_end=2032
-  _globals['_EXPORTVOLUMERESPONSE_SUMMARY']._serialized_start=1977
-  _globals['_EXPORTVOLUMERESPONSE_SUMMARY']._serialized_end=2024
-  _globals['_VOLUMERESTORESERVICE']._serialized_start=2035
-  _globals['_VOLUMERESTORESERVICE']._serialized_end=2798
+  _globals['_CLONEVOLUMEREQUEST']._serialized_end=776
+  _globals['_CLONEVOLUMERESPONSE']._serialized_start=778
+  _globals['_CLONEVOLUMERESPONSE']._serialized_end=864
+  _globals['_CANCELVOLUMERESTOREREQUEST']._serialized_start=866
+  _globals['_CANCELVOLUMERESTOREREQUEST']._serialized_end=976
+  _globals['_CANCELVOLUMERESTORERESPONSE']._serialized_start=978
+  _globals['_CANCELVOLUMERESTORERESPONSE']._serialized_end=1075
+  _globals['_UNDOVOLUMERESTOREREQUEST']._serialized_start=1078
+  _globals['_UNDOVOLUMERESTOREREQUEST']._serialized_end=1217
+  _globals['_BACKUPPATHREQUEST']._serialized_start=1219
+  _globals['_BACKUPPATHREQUEST']._serialized_end=1312
+  _globals['_BACKUPPATHSUMMARY']._serialized_start=1314
+  _globals['_BACKUPPATHSUMMARY']._serialized_end=1436
+  _globals['_BACKEDUPFILE']._serialized_start=1438
+  _globals['_BACKEDUPFILE']._serialized_end=1545
+  _globals['_LISTBACKUPFILESRESPONSE']._serialized_start=1547
+  _globals['_LISTBACKUPFILESRESPONSE']._serialized_end=1673
+  _globals['_DOWNLOADBACKUPFILERESPONSE']._serialized_start=1675
+  _globals['_DOWNLOADBACKUPFILERESPONSE']._serialized_end=1801
+  _globals['_EXPORTVOLUMEREQUEST']._serialized_start=1803
+  _globals['_EXPORTVOLUMEREQUEST']._serialized_end=1895
+  _globals['_EXPORTVOLUMERESPONSE']._serialized_start=1898
+  _globals['_EXPORTVOLUMERESPONSE']._serialized_end=2078
+  _globals['_EXPORTVOLUMERESPONSE_SUMMARY']._serialized_start=2023
+  _globals['_EXPORTVOLUMERESPONSE_SUMMARY']._serialized_end=2070
+  _globals['_VOLUMERESTORESERVICE']._serialized_start=2081
+  _globals['_VOLUMERESTORESERVICE']._serialized_end=2844
 # @@protoc_insertion_point(module_scope)

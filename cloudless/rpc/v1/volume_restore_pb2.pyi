@@ -133,6 +133,8 @@ class CloneVolumeRequest(_message.Message):
     NEW_NAMESPACE_FIELD_NUMBER: _builtins.int
     NEW_NAME_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
+    SHARE_DATA_FIELD_NUMBER: _builtins.int
+    ALLOW_OUTBOUND_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     new_namespace: _builtins.str
@@ -140,6 +142,12 @@ class CloneVolumeRequest(_message.Message):
     new_name: _builtins.str
     at_ms: _builtins.int
     """Copy the data from the backups as of this time. Since 0.13."""
+    share_data: _builtins.bool
+    """Confirm that the operators of the new namespace may read the data, although they cannot access the source.
+    Since 0.15.
+    """
+    allow_outbound: _builtins.bool
+    """Confirm that a deployed project with internet access may mount the data of another project. Since 0.15."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -151,10 +159,12 @@ class CloneVolumeRequest(_message.Message):
         new_namespace: _builtins.str = ...,
         new_name: _builtins.str = ...,
         at_ms: _builtins.int = ...,
+        share_data: _builtins.bool = ...,
+        allow_outbound: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "new_namespace", b"new_namespace", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_outbound", b"allow_outbound", "at_ms", b"at_ms", "name", b"name", "namespace", b"namespace", "new_name", b"new_name", "new_namespace", b"new_namespace", "options", b"options", "share_data", b"share_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -269,6 +269,7 @@ class ApplyWorkloadRequest(_message.Message):
     IF_NEWEST_DIGESTS_FIELD_NUMBER: _builtins.int
     UPGRADE_ORDERS_FIELD_NUMBER: _builtins.int
     UPLOADS_FIELD_NUMBER: _builtins.int
+    ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     manifest: _builtins.str
     """One or more YAML or JSON documents, up to 1 MiB in total."""
     dry_run: _builtins.bool
@@ -319,6 +320,12 @@ class ApplyWorkloadRequest(_message.Message):
         fails with NOT_FOUND if one of them is no longer stored. Since 0.14.
         """
 
+    @_builtins.property
+    def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The kinds of risk to accept, such as "database-version". Any other risk fails the request with a conflict, except
+        in a dry run. The Compose commands, which set `compose`, `images` or `source`, review their own risks. Since 0.15.
+        """
+
     def __init__(
         self,
         *,
@@ -335,16 +342,93 @@ class ApplyWorkloadRequest(_message.Message):
         if_newest_digests: _abc.Iterable[_builtins.str] | None = ...,
         upgrade_orders: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         uploads: _abc.Iterable[_common_pb2.Upload] | None = ...,
+        accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "if_newest_release", b"if_newest_release", "images", b"images", "options", b"options", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source", "upgrade_orders", b"upgrade_orders", "uploads", b"uploads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release", "accepted_risks", b"accepted_risks", "compose", b"compose", "dry_run", b"dry_run", "if_newest_digests", b"if_newest_digests", "if_newest_release", b"if_newest_release", "images", b"images", "manifest", b"manifest", "new_defaults", b"new_defaults", "options", b"options", "planned_revisions", b"planned_revisions", "record_edits", b"record_edits", "source", b"source", "upgrade_orders", b"upgrade_orders", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__if_newest_release: _TypeAlias = _typing.Literal["if_newest_release"]  # noqa: Y015
     _WhichOneofArgType__if_newest_release: _TypeAlias = _typing.Literal["_if_newest_release", b"_if_newest_release"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__if_newest_release) -> _WhichOneofReturnType__if_newest_release | None: ...
 
 Global___ApplyWorkloadRequest: _TypeAlias = ApplyWorkloadRequest  # noqa: Y015
+
+@_typing.final
+class FindRisksRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MANIFEST_FIELD_NUMBER: _builtins.int
+    RECORD_EDITS_FIELD_NUMBER: _builtins.int
+    manifest: _builtins.str
+    """See ApplyWorkloadRequest.manifest."""
+    record_edits: _builtins.bool
+    """See PlanWorkloadRequest.record_edits."""
+    def __init__(
+        self,
+        *,
+        manifest: _builtins.str = ...,
+        record_edits: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest", "record_edits", b"record_edits"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindRisksRequest: _TypeAlias = FindRisksRequest  # noqa: Y015
+
+@_typing.final
+class FindRisksResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedCompositeFieldContainer[Global___WorkloadRisk]: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        risks: _abc.Iterable[Global___WorkloadRisk] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "risks", b"risks"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindRisksResponse: _TypeAlias = FindRisksResponse  # noqa: Y015
+
+@_typing.final
+class WorkloadRisk(_message.Message):
+    """A change that is probably a mistake."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """The value for `accepted_risks`."""
+    problem: _builtins.str
+    remedy: _builtins.str
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "problem", b"problem", "remedy", b"remedy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WorkloadRisk: _TypeAlias = WorkloadRisk  # noqa: Y015
 
 @_typing.final
 class ResolvedImages(_message.Message):
@@ -1661,6 +1745,7 @@ class UpdateRolloutRequest(_message.Message):
     NEW_VALUES_FIELD_NUMBER: _builtins.int
     KEEP_FILES_FIELD_NUMBER: _builtins.int
     IMAGES_RESOLVED_FIELD_NUMBER: _builtins.int
+    ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: Global___RolloutAction.ValueType
@@ -1674,6 +1759,10 @@ class UpdateRolloutRequest(_message.Message):
     """For RESTART: the caller has used ResolveImages, so the coordinator does not pull. Since 0.12."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
+    @_builtins.property
+    def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a RESTART that deploys another image, without `keep_files`. See ApplyWorkloadRequest.accepted_risks."""
+
     def __init__(
         self,
         *,
@@ -1685,10 +1774,11 @@ class UpdateRolloutRequest(_message.Message):
         new_values: _builtins.bool = ...,
         keep_files: _builtins.bool = ...,
         images_resolved: _builtins.bool = ...,
+        accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "images_resolved", b"images_resolved", "keep_files", b"keep_files", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_risks", b"accepted_risks", "action", b"action", "images_resolved", b"images_resolved", "keep_files", b"keep_files", "name", b"name", "namespace", b"namespace", "new_values", b"new_values", "options", b"options", "to_generation", b"to_generation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -75,6 +75,11 @@ class WorkloadServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadResponse.FromString,
                 _registered_method=True)
+        self.FindRisks = channel.unary_unary(
+                '/cloudless.rpc.v1.WorkloadService/FindRisks',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksResponse.FromString,
+                _registered_method=True)
         self.GetRollout = channel.unary_unary(
                 '/cloudless.rpc.v1.WorkloadService/GetRollout',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.GetRolloutRequest.SerializeToString,
@@ -155,6 +160,13 @@ class WorkloadServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindRisks(self, request, context):
+        """List the risks for which ApplyWorkload would reject a manifest. This may query nodes and registries. Since 0.15.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetRollout(self, request, context):
         """Return the status of a workload's latest rollout.
         """
@@ -225,6 +237,11 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     servicer.PlanWorkload,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadResponse.SerializeToString,
+            ),
+            'FindRisks': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindRisks,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksResponse.SerializeToString,
             ),
             'GetRollout': grpc.unary_unary_rpc_method_handler(
                     servicer.GetRollout,
@@ -463,6 +480,33 @@ class WorkloadService:
             '/cloudless.rpc.v1.WorkloadService/PlanWorkload',
             cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_workload__pb2.PlanWorkloadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindRisks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.rpc.v1.WorkloadService/FindRisks',
+            cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_workload__pb2.FindRisksResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -3,9 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from cloudless.cli.commands.backup import enable
 from cloudless.cli.main import cli
-from cloudless.client.operations.backups.volumes import first_verification
 from cloudless.client.transport import rpc_catalog as rpc
 from tests.unit.cli.command_tree import start_coordinator
 from tests.unit.cli.volume_backups_fixtures import answer
@@ -20,6 +18,8 @@ def coordinator():
     volume = {"name": "data", "target": "offsite", "repository_id": "r", "method": "postgresql", "size_bytes": 10**9}
     volume |= {"monthly_download_bytes": 5 * 10**9, "needs_test_restore": True}
     answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, volumes=[volume])
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY)
+    answer(coordinator, rpc.LIST_BACKUP_TARGETS, targets=[{"name": "offsite"}])
     yield coordinator
     coordinator.stop()
 
@@ -28,8 +28,8 @@ def run_enable(coordinator, *options):
     return CliRunner().invoke(cli, ["-c", coordinator.address, "backup", "enable", "data", *options])
 
 
-def test_a_script_does_not_wait_for_the_test(coordinator):
-    result = run_enable(coordinator)
+def test_no_wait_leaves_the_dump_untested(coordinator):
+    result = run_enable(coordinator, "--no-wait")
     assert "method postgresql, 1.0 GB" in result.stdout
     assert "about 5.0 GB per month" in result.stdout
     assert "has not been tested yet" in result.stderr
@@ -50,9 +50,7 @@ def test_a_coordinator_that_ignores_the_method_is_reported(coordinator):
         ({"snapshots": [VERIFIED], "backup": {"requested": 1, "error": "outdated"}}, "timed out", True),
     ],
 )
-def test_a_terminal_shows_the_result_of_the_test(coordinator, monkeypatch, repository, message, fails):
-    monkeypatch.setattr(enable, "_is_interactive", lambda: True)
-    monkeypatch.setattr(first_verification, "TIMEOUT_S", 0)
+def test_the_command_exits_with_the_result_of_the_test(coordinator, repository, message, fails):
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": {"id": "r", **repository}}])
-    result = run_enable(coordinator)
+    result = run_enable(coordinator, "--wait-timeout", "0")
     assert (message in result.stderr, bool(result.exit_code)) == (True, fails), result.output

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.cli.commands.protect.result_view import describe_next_step
+from cloudless.cli.options import volume_names
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.protection.outcomes import build_outcome
 from cloudless.core.text.schedules import describe_cron
@@ -22,6 +23,7 @@ from cloudless.rpc.v1 import (
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
+IS_ATTENDED = volume_names.is_attended
 URL = "s3://bucket/shop"
 PLAN = {"standbys": [{"volumes": ["db"], "action": "protect", "restarted_workloads": ["pg"]}], "max_loss_s": 84}
 FAILOVER = {"displaced_id": "old", "from_node_id": "h1", "to_node_id": "h2"}
@@ -68,6 +70,7 @@ def cluster(monkeypatch):
     """A coordinator whose `responses` a test can edit. `written` contains the last request of each write, in order."""
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "secret")
+    monkeypatch.setattr(volume_names, "is_attended", lambda: True)
     fake, writes, written = FakeCoordinator(), build_writes(), {}
     responses = build_reads() | writes
 
@@ -102,7 +105,7 @@ def test_the_key_and_the_backup_come_before_the_conversion(cluster):
     assert "token" not in result.stdout + result.stderr
 
 
-@pytest.mark.parametrize(("flags", "exit_code"), [((), 2), (("--dry-run",), 0)])
+@pytest.mark.parametrize(("flags", "exit_code"), [((), 5), (("--dry-run",), 0)])
 def test_the_plan_names_the_costs_and_changes_nothing(cluster, flags, exit_code):
     result = protect(cluster, *flags)
     assert (result.exit_code, cluster.written) == (exit_code, {})
@@ -194,8 +197,27 @@ def test_a_shared_destination_replaces_that_of_the_project_after_a_successful_te
 
 def test_nothing_changes_if_the_key_cannot_be_delivered(cluster, tmp_path):
     (tmp_path / "key").write_text("OTHER\n")
-    for flags in (("-o", "json"), ("--key-file", f"{tmp_path}/key"), ("--key-file", f"{tmp_path}/missing/key")):
+    for flags in (("--key-file", f"{tmp_path}/key"), ("--key-file", f"{tmp_path}/missing/key")):
         assert (protect(cluster, "-y", *flags).exit_code, cluster.written) == (2, {})
+
+
+@pytest.mark.parametrize("flags", [(), ("-o", "json")])
+def test_the_key_is_not_printed_without_a_terminal(cluster, monkeypatch, flags):
+    monkeypatch.setattr(volume_names, "is_attended", IS_ATTENDED)
+    result = protect(cluster, "-y", *flags)
+    assert (result.exit_code, cluster.written, "KEY" in result.output) == (2, {}, False)
+    assert "--save-key" in result.stderr
+    cluster.responses["PROTECT_PROJECT"].recovery_key_saved = True
+    assert protect(cluster, "-y", *flags).exit_code == 0
+
+
+@pytest.mark.parametrize(("survives", "exit_code"), [("yes", 0), ("partly", 0), ("unknown", 0), ("no", 1)])
+def test_a_check_fails_only_if_the_loss_of_all_hosts_loses_the_project(cluster, survives, exit_code):
+    add_outcome(cluster, "host", "Loss of h1", [("no", "db stays down")], ("h1",))
+    add_outcome(cluster, "all-hosts", "Loss of all hosts", [(survives, "the reason")])
+    for flags in ((), ("-o", "json")):
+        result = run(cluster.fake, "protect", "shop", "--check", *flags)
+        assert (result.exit_code, "the reason" in result.stdout) == (exit_code, True)
 
 
 def test_a_repeated_command_keeps_the_target_and_accepts_its_own_key_file(cluster, tmp_path):
@@ -233,11 +255,11 @@ def test_the_check_and_a_new_url_refer_to_the_target_that_has_the_backups(cluste
 
 
 def test_volume_protect_names_the_other_volumes(cluster):
-    assert "no standby: uploads" in run(cluster.fake, "volume", "protect", "shop/db").stderr
+    assert "no standby: uploads" in run(cluster.fake, "volume", "protect", "shop/db", "--no-wait").stderr
 
 
 def test_a_cleanup_deletes_only_the_old_primary_after_a_confirmation(cluster):
-    assert (run(cluster.fake, "volume", "cleanup", "shop").exit_code, cluster.written) == (2, {})
+    assert (run(cluster.fake, "volume", "cleanup", "shop").exit_code, cluster.written) == (5, {})
     assert run(cluster.fake, "volume", "cleanup", "shop", "-y").exit_code == 0
     assert list(cluster.written) == ["DELETE_VOLUME", "ACKNOWLEDGE_FAILOVER"]
     assert (cluster.written["DELETE_VOLUME"].id, cluster.written["DELETE_VOLUME"].purge) == ("old", False)

@@ -4,11 +4,12 @@ import gzip
 import hashlib
 import json
 from contextlib import nullcontext
+from itertools import islice
 
 import pytest
 
 from cloudless.cli.machines import key_replacement
-from cloudless.cli.options.volume_backups import parse_time_ms
+from cloudless.cli.options.volume_backups import select_time_ms
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.backups.volumes.policies import KEPT_BACKUPS_MAX
 from cloudless.errors import Denied
@@ -16,17 +17,19 @@ from tests.unit.cli.option_effects_fixtures import sent
 from tests.unit.cli.volume_backups_fixtures import S3, answer, restoring
 from tests.unit.cli.volume_backups_fixtures import coordinator as coordinator
 from tests.unit.cli.volume_backups_fixtures import run as run
+from tests.unit.cli.volume_backups_fixtures import terminal as terminal
 
 
-def test_a_target_gets_its_credentials_from_the_environment(coordinator, run):
+def test_a_target_gets_its_credentials_from_the_environment(coordinator, run, tmp_path):
     answer(coordinator, rpc.SET_BACKUP_TARGET, recovery_key_pending=True)
     answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
     pruning = {f"PRUNE_{name}": "pruner" for name in S3}
-    result = run("backup target add offsite s3://bucket -o json", **S3, **pruning, AWS_REGION="north")
+    result = run("backup target add offsite s3://bucket -o json --save-key key", **S3, **pruning, AWS_REGION="north")
     (request,) = sent(coordinator, rpc.SET_BACKUP_TARGET)
     assert (request.credentials.s3_secret_access_key, request.s3_region) == ("secret", "north")
     assert request.pruning_credentials.s3_access_key_id == "pruner"
-    assert json.loads(result.stdout)["recoveryKey"] == sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)[0].recovery_key
+    assert json.loads(result.stdout) == {"kind": "backup-target", "name": "offsite", "done": "configured"}
+    assert (tmp_path / "key").read_text() == sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)[0].recovery_key + "\n"
 
 
 def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run, tmp_path):
@@ -34,7 +37,7 @@ def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run,
     coordinator.answer(rpc.REVEAL_RECOVERY_KEY, Denied("not an admin"))
     assert "cloudless backup key" in run("backup enable --all").stderr
     answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
-    assert "cloudless backup key" in run("backup enable --all -o name").stderr
+    assert "--save-key" in run("backup enable --all -o name").stderr
     (tmp_path / "taken").write_text("another key")
     assert run("backup enable --all --save-key taken").exit_code != 0
     assert not sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
@@ -43,12 +46,46 @@ def test_the_recovery_key_is_confirmed_only_after_its_delivery(coordinator, run,
     assert sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
 
 
+@pytest.mark.parametrize("key", ["", "KEY"], ids=["no key yet", "pending key"])
+@pytest.mark.parametrize("line", ["target add t /backups", "enable --all", "enable --all -o json"])
+def test_an_undelivered_key_requires_a_file_without_a_terminal(coordinator, run, line, key):
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key=key)
+    answer(coordinator, rpc.LIST_BACKUP_TARGETS)
+    result = run(f"backup {line}")
+    assert (result.exit_code, "--save-key" in result.stderr, "KEY" in result.output) == (2, True, False)
+    assert not any(sent(coordinator, method) for method in (rpc.SET_BACKUP_TARGET, rpc.ENABLE_VOLUME_BACKUPS))
+
+
+def test_a_terminal_gets_the_key(coordinator, run, monkeypatch):
+    monkeypatch.setattr("cloudless.cli.options.volume_names.is_attended", lambda: True)
+    answer(coordinator, rpc.SET_BACKUP_TARGET, recovery_key_pending=True)
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
+    assert "Recovery key: KEY" in run("backup target add t /backups").stdout
+    assert sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
+
+
+def test_the_key_command_prints_to_a_pipe_but_not_as_json(coordinator, run):
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
+    assert (run("backup key -o json").exit_code, coordinator.requests) == (2, [])
+    assert run("backup key").stdout == "KEY\n"
+    assert sent(coordinator, rpc.CONFIRM_RECOVERY_KEY)
+
+
+@pytest.mark.parametrize("line", ["target delete t", "restore data", "restore data --undo", "delete data --damaged"])
+def test_a_question_without_a_terminal_stops_the_command(coordinator, run, line):
+    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()])
+    answer(coordinator, rpc.UNDO_VOLUME_RESTORE, volumes=[restoring("UNDOING")])
+    result = run(f"backup {line}", "y\n")
+    assert (result.exit_code, "--yes" in result.stderr) == (5, True)
+    assert all(request.dry_run for request in coordinator.requests)
+
+
 def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinator, run):
     answer(coordinator, rpc.ENABLE_VOLUME_BACKUPS, uncovered=[{"subject": "bind mount /srv"}])
     result = run(
         """backup enable db --keep-daily 0 --dump-command 'a | b' --check-command '' --restore-command '["c"]'"""
     )
-    (request,) = coordinator.requests
+    (request,) = sent(coordinator, rpc.ENABLE_VOLUME_BACKUPS)
     assert list(map(request.HasField, ("keep_daily", "check_command", "schedule"))) == [True, True, False]
     assert (request.dump_command.args, request.restore_command.args) == (["sh", "-c", "a | b"], ["c"])
     assert "bind mount /srv" in result.stdout
@@ -73,6 +110,9 @@ def test_the_help_states_the_retention_limit_that_the_cluster_enforces(run):
         "key --leaked",
         "key --check key --replace --save-key new",
         "disable data --all",
+        "disable data --host-path /srv",
+        "disable --host-path ./db",
+        "disable data --undo",
         "delete data",
         "restore data -y --as ''",
         "restore data -y --at ''",
@@ -102,7 +142,7 @@ def test_invalid_arguments_send_no_request(coordinator, run, line):
     ],
 )
 def test_a_time_includes_its_last_unit(text, expected_ms):
-    assert parse_time_ms(text, now_ms=100_000) == expected_ms
+    assert select_time_ms(text, now_ms=100_000) == expected_ms
 
 
 @pytest.mark.parametrize(("fraction", "expected"), [("", (5_999, 0)), (".053121", (5_053, 878)), (".0", (5_000, 999))])
@@ -125,23 +165,26 @@ def test_run_waits_for_the_result_of_its_own_request(coordinator, run, error):
     answer(coordinator, rpc.RUN_VOLUME_BACKUP, request_number=2)
     states = [{"completed": 1, "error": "earlier", "phase": "uploading"}, {"completed": 2, "error": error}]
     infos = ({"repository": {"backup": state, "snapshots": [{"id": "abc"}]}} for state in states)
-    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=[next(infos)]))
-    result = run("backup run data --wait")
+    coordinator.answer(
+        rpc.LIST_VOLUME_BACKUPS, lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=islice(infos, 1))
+    )
+    result = run("backup run data")
     assert (result.exit_code == 0, "abc" in result.stdout) == (not error, not error)
     assert all(text in result.stderr for text in ("uploading", error))
 
 
+@pytest.mark.usefixtures("terminal")
 def test_restore_uses_exactly_the_confirmed_backup(coordinator, run):
     answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o")
     assert run("backup restore data", "n\n").exit_code == 130
-    assert run("backup restore data --at 1h", "y\n").exit_code == 0
+    assert run("backup restore data --at 1h --no-wait", "y\n").exit_code == 0
     assert [(request.id, request.at_ms) for request in coordinator.requests if not request.dry_run] == [("abc", 0)]
 
 
 @pytest.mark.parametrize(
     ("volumes", "succeeds", "message"),
     [
-        ([restoring("COMPLETED", displaced_id="old")], True, "backup restore data --undo --wait"),
+        ([restoring("COMPLETED", displaced_id="old")], True, "backup restore data --undo`"),
         ([restoring("FAILED", message="bad pack")], False, "bad pack"),
         ([restoring("COMPLETED", order="another")], False, "was canceled"),
     ],
@@ -150,7 +193,7 @@ def test_restore_reports_its_outcome(coordinator, run, volumes, succeeds, messag
     answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o")
     answer(coordinator, rpc.LIST_VOLUMES, volumes=volumes)
     answer(coordinator, rpc.GET_VOLUME, copies=[{"id": "old"}])
-    result = run("backup restore data -y --wait")
+    result = run("backup restore data -y")
     assert (result.exit_code == 0, message in result.stderr) == (succeeds, True)
 
 
@@ -168,6 +211,7 @@ def test_a_dry_run_only_shows_the_plan(coordinator, run, flags, unchanged, text)
     assert [request.dry_run for request in coordinator.requests] == [True] * 3
 
 
+@pytest.mark.usefixtures("terminal")
 def test_an_undo_is_confirmed_and_reports_its_outcome(coordinator, run):
     answer(coordinator, rpc.UNDO_VOLUME_RESTORE, volumes=[restoring("UNDOING")], order="o")
     assert run("backup restore data --undo", "n\n").exit_code == 130
@@ -186,7 +230,7 @@ def test_a_download_compresses_only_directories_and_is_kept_only_if_complete(coo
         assert run("backup download data caf\udce9 -f out.gz -y").exit_code == 0
         assert decode((tmp_path / "out.gz").read_bytes()) == b"rows"
     assert coordinator.requests[0].path == r"caf\xe9"
-    assert run("backup download data -f out.gz").exit_code == 130
+    assert run("backup download data -f out.gz").exit_code == 5
     coordinator.answer(rpc.DOWNLOAD_BACKUP_FILE, [part(summary={}), part(data=b"a"), part(data=b"b")])
     for name in ("out.gz", "out.new"):
         assert "incomplete" in run(f"backup download data -f {name} -y").stderr
@@ -197,7 +241,7 @@ def test_an_incomplete_export_never_replaces_a_file(coordinator, run, tmp_path):
     part = rpc.EXPORT_VOLUME.response
     coordinator.answer(rpc.EXPORT_VOLUME, [part(data=b"tar"), part(sha256=hashlib.sha256(b"tar").digest())])
     assert run("volume export data -f -").stdout == "tar"
-    assert [run("volume export data -f data.tar.gz").exit_code for _ in range(2)] == [0, 130]
+    assert [run("volume export data -f data.tar.gz").exit_code for _ in range(2)] == [0, 5]
     for ending in ([], [part(sha256=b"wrong")]):
         coordinator.answer(rpc.EXPORT_VOLUME, [part(data=b"other"), *ending])
         assert "incomplete" in run("volume export data -f data.tar.gz -y").stderr
@@ -255,9 +299,12 @@ def test_the_status_starts_with_the_recovery_point_and_what_is_missing(coordinat
 def test_a_backup_waits_for_the_upload_of_images(coordinator, run):
     answer(coordinator, rpc.RUN_VOLUME_BACKUP)
     infos = [{"repository": {"snapshots": [{"id": "abc"}]}, "target_uploading": busy} for busy in (True, False)]
-    coordinator.answer(rpc.LIST_VOLUME_BACKUPS, lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=[infos.pop(0)]))
+    coordinator.answer(
+        rpc.LIST_VOLUME_BACKUPS,
+        lambda _: rpc.LIST_VOLUME_BACKUPS.response(repositories=[infos.pop(0)] if infos else []),
+    )
     assert run("backup run data --wait").exit_code == 0
-    assert len(sent(coordinator, rpc.LIST_VOLUME_BACKUPS)) == 2
+    assert not infos
 
 
 @pytest.fixture
@@ -290,7 +337,7 @@ def volumes(coordinator, tmp_path):
 )
 def test_compose_names_apply_only_if_the_literal_volume_is_missing(coordinator, run, volumes, text, expected):
     volumes["default"].append("uploads")
-    assert "does not exist yet" in run(f"backup run {text}").stderr
+    assert "does not exist yet" in run(f"backup run {text} --no-wait").stderr
     assert [f"{other.namespace}/{other.volume}" for other in sent(coordinator, rpc.RUN_VOLUME_BACKUP)] == [expected]
 
 
@@ -305,12 +352,35 @@ def test_destructive_commands_resolve_names_only_before_a_prompt(run, volumes, m
     assert f"{expected} shop/db-data" in run(f"{line} db-data {flag}", "n\n").stderr
 
 
-def test_run_waits_for_a_project_and_in_a_terminal(run, volumes, monkeypatch):
+def test_run_waits_for_a_project_and_for_a_volume(run, volumes):
     assert run("backup run").stdout.count("abc") == 2
     assert json.loads(run("backup run --no-wait -o json").stdout)["requested"] == volumes["shop"]
-    monkeypatch.setattr("cloudless.cli.commands.backup.run.is_attended", lambda: True)
     assert "abc" in run("backup run db_data").stdout
     assert "does not exist yet" in run("backup run db_data --no-wait").stderr
+
+
+@pytest.mark.parametrize(("arguments", "count"), [("", 2), ("db_data", 1)])
+def test_run_backs_up_the_volumes_and_then_fails_for_a_host_path(coordinator, run, volumes, arguments, count):
+    repositories, omitted = [{"repository": {"snapshots": [{"id": "abc"}]}}], [{"workload": "db", "path": "/srv/a b"}]
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=repositories, omitted_host_paths=omitted)
+    result = run(f"backup run {arguments}")
+    assert (result.exit_code, result.stdout.count("abc")) == (9, count)
+    assert "/srv/a b of service db" in result.stderr
+    assert run(f"backup run {arguments} --no-wait").exit_code == 9
+    assert run("backup verify db_data").exit_code == 0
+    answer(coordinator, rpc.DISABLE_VOLUME_BACKUPS)
+    assert run(result.stderr.split("`cloudless ")[1].partition("`")[0]).exit_code == 0
+    (request,) = sent(coordinator, rpc.DISABLE_VOLUME_BACKUPS)
+    assert (request.namespace, request.volume, request.undo) == ("shop", "/srv/a b", False)
+
+
+@pytest.mark.parametrize(
+    ("line", "exit_code"), [("verify data", 9), ("delete data --all -y", 9), ("delete data --all -y --no-wait", 0)]
+)
+def test_a_command_exits_with_the_outcome_by_default(coordinator, run, line, exit_code):
+    failed = {"verification": {"error": "corrupt"}, "pruning": {"error": "denied"}, "deleting": True}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": failed}])
+    assert run(f"backup {line}").exit_code == exit_code
 
 
 def test_a_rejected_volume_does_not_stop_the_others(coordinator, run, volumes):

@@ -113,10 +113,10 @@ def test_an_unreadable_compose_file_does_not_select_another_namespace(coordinato
         ("volume undelete PATH", rpc.UNDELETE_VOLUME, "name"),
         ("volume adopt PATH --node h2", rpc.ADOPT_VOLUME, "name"),
         ("volume release PATH -y", rpc.RELEASE_VOLUME, "name"),
-        ("volume move PATH --to h2", rpc.MOVE_VOLUME, "name"),
-        ("volume protect PATH", rpc.PROTECT_VOLUME, "name"),
+        ("volume move PATH --to h2 --no-wait", rpc.MOVE_VOLUME, "name"),
+        ("volume protect PATH --no-wait", rpc.PROTECT_VOLUME, "name"),
         ("volume unprotect PATH -y", rpc.UNPROTECT_VOLUME, "name"),
-        ("volume failover PATH -y", rpc.FAIL_OVER_VOLUME, "name"),
+        ("volume failover PATH -y --no-wait", rpc.FAIL_OVER_VOLUME, "name"),
     ],
 )
 def test_commands_accept_a_path_in_scripts_and_name_the_volume(coordinator, run, project, line, method, field):
@@ -159,7 +159,7 @@ def test_a_misspelled_name_gets_a_suggestion(run, line):
 @pytest.mark.parametrize(("source", "kind"), [("./db", 0), ("./LocalSettings.php", 1)])
 def test_a_backup_can_be_restored_to_another_path(coordinator, run, project, source, kind):
     answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()])
-    run(f"backup restore {source} --as ./earlier/{source}")
+    run(f"backup restore {source} --as ./earlier/{source} --no-wait")
     (request,) = sent(coordinator, rpc.RESTORE_VOLUME_BACKUP)
     assert request.new_name == list_folder_names(f"earlier/{source}")[kind]
 

@@ -50,8 +50,9 @@ def test_a_revert_needs_a_confirmation_and_reports_its_result(coordinator, phase
     assert (result.exit_code == 0) == (phase == "COMPLETED")
 
 
-@pytest.mark.parametrize(("final", "warns"), [({"ready": 1}, False), ({"state": "FAILED"}, True)])
-def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, final, warns):
+@pytest.mark.parametrize(("final", "fails"), [({"ready": 1}, False), ({"state": "FAILED"}, True)])
+def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, monkeypatch, final, fails):
+    monkeypatch.setattr(workload_readiness, "SETTLE_S", 0)
     listed, summaries = list_volume(switch={"order": "o", "phase": "SWITCH_PHASE_COMPLETED"}), [final, {}, {}]
     database = {"name": "postgres", "spec": {"volumes": [{"persistent": True, "claim": "db"}]}}
     unrelated, network_waits = {"record": {"name": "web"}, "summary": {"desired": 1}}, []
@@ -70,9 +71,9 @@ def test_a_revert_waits_for_the_workloads_that_mount_the_volume(coordinator, fin
     coordinator.answer(rpc.GET_WORKLOAD, get_workload)
     coordinator.answer(rpc.LIST_TASKS, workload_pb2.ListTasksResponse())
     result = run(coordinator, "volume", "revert", "shop/db", "3", "-y", "--wait")
-    assert (result.exit_code, summaries, network_waits) == (0, [], [True])
-    assert ("workload explain shop/postgres" in result.stderr) == warns
-    assert ("shop/postgres is ready" in result.stderr) != warns
+    assert (result.exit_code, summaries, network_waits) == ((10, [], []) if fails else (0, [], [True]))
+    assert ("workload explain shop/postgres" in result.stderr) == fails
+    assert ("shop/postgres is ready" in result.stderr) != fails
 
 
 def test_a_wait_ends_when_the_database_accepts_connections_and_its_clients_are_ready(coordinator, monkeypatch):
@@ -86,6 +87,7 @@ def test_a_wait_ends_when_the_database_accepts_connections_and_its_clients_are_r
         workloads = [{"record": record, "summary": {"desired": 1, "ready": ready}} for record, ready in counts]
         return workload_pb2.ListWorkloadsResponse(workloads=workloads)
 
+    monkeypatch.setattr(workload_readiness, "SETTLE_S", 0)
     monkeypatch.setattr(workload_readiness, "is_database_starting", lambda client, task_id, paths: probes.pop())
     coordinator.answer(rpc.REVERT_VOLUME, pb.RevertVolumeResponse(snapshot=SNAPSHOT, order="o"))
     coordinator.answer(rpc.LIST_VOLUMES, list_volume(switch={"order": "o", "phase": "SWITCH_PHASE_COMPLETED"}))

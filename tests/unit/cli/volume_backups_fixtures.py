@@ -6,6 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cloudless.cli.main import cli
+from cloudless.client.transport import rpc_catalog as rpc
 from tests.unit.cli.command_tree import start_coordinator
 
 S3 = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
@@ -13,7 +14,12 @@ S3 = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
 
 @pytest.fixture
 def coordinator():
+    """The cluster has a target, and an admin has saved the recovery key."""
     coordinator = start_coordinator()
+    answer(coordinator, rpc.REVEAL_RECOVERY_KEY)
+    answer(coordinator, rpc.LIST_BACKUP_TARGETS, targets=[{"name": "t"}])
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS)
+    answer(coordinator, rpc.LIST_WORKLOADS)
     yield coordinator
     coordinator.stop()
 
@@ -27,6 +33,11 @@ def run(coordinator, tmp_path, monkeypatch):
         return CliRunner().invoke(cli, arguments, input=stdin, env=dict.fromkeys(S3) | variables)
 
     return run
+
+
+@pytest.fixture
+def terminal(monkeypatch):
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
 
 
 def answer(coordinator, method, **fields):

@@ -7,8 +7,9 @@ import click
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import wait_options
+from cloudless.cli.options.volume_backups import WAIT_TIMEOUT_S
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 from cloudless.errors import NotFound
 
@@ -20,7 +21,7 @@ from cloudless.errors import NotFound
 @click.option("--damaged", is_flag=True, help="Delete the backups that a check has found to be damaged.")
 @click.option("--target", default="", metavar="NAME", help="Delete only backups in this target.")
 @yes_option
-@wait_options
+@wait_options(WAIT_TIMEOUT_S)
 @request_id_option
 def delete(
     volume: str | None,

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from typing import Any
 
 import click
 
+from cloudless.cli.commands.protect.selection import select_namespace
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import parse_command, save_key_option
+from cloudless.cli.options.volume_backups import WAIT_TIMEOUT_S, parse_command, save_key_option
 from cloudless.cli.options.volume_names import resolve_with_prompt
+from cloudless.cli.options.waiting import wait_options
 
 _KEPT_BACKUPS_MAX = 200
 _COUNT = click.IntRange(0, _KEPT_BACKUPS_MAX)
@@ -84,16 +85,21 @@ _all_option = click.option(
 )
 @click.option("--workload", metavar="NAME", help="Workload that runs the commands, if several write to the volume.")
 @save_key_option
+@wait_options(WAIT_TIMEOUT_S)
 @accepts_yes
-def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **settings: Any) -> None:
+def enable(
+    volume: str | None, all_volumes: bool, save_key: Path | None, wait: bool, wait_timeout: float, **settings: Any
+) -> None:
     """Back up VOLUME or all volumes on a schedule. The first backup starts immediately.
 
     Run the command again to change settings. An option that you omit keeps its current value, and an empty COMMAND
     removes the command. The settings of one volume take precedence over the settings for all volumes.
 
+    If the request selects a database dump, the command waits until the first dump has been restored as a test.
+
     COMMAND runs with `sh -c`. To run a program without a shell, pass a JSON array of its arguments.
     """
-    from cloudless.cli.interaction.recovery_key import show_result_with_key
+    from cloudless.cli.interaction.recovery_key import prepare_key_delivery, show_result_with_key
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.volume_backup_views import describe_enabled, describe_test_restore, format_scope
     from cloudless.client.operations.backups.volumes.first_verification import wait_for_first_verification
@@ -102,6 +108,7 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
     options = current()
     namespace, name = _select_volumes(volume, all_volumes)
     with options.client() as client:
+        prepare_key_delivery(client, save_key)
         response = enable_backups(client, namespace, name, settings)
         is_name_only = options.output == "name"
         lines = [f"backup-policy/{format_scope(namespace, name)}"] if is_name_only else describe_enabled(response)
@@ -109,21 +116,36 @@ def enable(volume: str | None, all_volumes: bool, save_key: Path | None, **setti
         show_result_with_key(client, options, lines, document, save_key, is_pending=response.recovery_key_pending)
         for covered in (covered for covered in response.volumes if covered.needs_test_restore):
             click.echo(describe_test_restore(covered, None), err=True)
-            if _is_interactive():
+            if wait:
                 click.echo("Waiting for the test. It continues if you press Ctrl-C.", err=True)
-                click.echo(describe_test_restore(covered, wait_for_first_verification(client, covered)), err=True)
+                verified = wait_for_first_verification(client, covered, wait_timeout)
+                click.echo(describe_test_restore(covered, verified), err=True)
 
 
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME, required=False)
 @_all_option
+@click.option(
+    "--host-path",
+    "host_paths",
+    multiple=True,
+    metavar="PATH",
+    help="Declare that this host path of the project needs no backup, so that `backup run` succeeds. Can be repeated.",
+)
+@click.option("--undo", is_flag=True, help="With --host-path, remove the declaration.")
 @accepts_yes
-def disable(volume: str | None, all_volumes: bool) -> None:
+def disable(volume: str | None, all_volumes: bool, host_paths: tuple[str, ...], undo: bool) -> None:
     """Stop the scheduled backups of VOLUME or all volumes. The settings and the existing backups are kept."""
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.volume_backup_views import format_scope
     from cloudless.client.operations.backups.volumes.policies import disable_backups
 
+    if host_paths:
+        if volume is not None or all_volumes:
+            raise click.UsageError("--host-path cannot be combined with VOLUME or --all")
+        return _exclude_host_paths(host_paths, undo=undo)
+    if undo:
+        raise click.UsageError("--undo requires --host-path; to back up a volume again, run `cloudless backup enable`")
     options = current()
     namespace, name = _select_volumes(volume, all_volumes)
     with options.client() as client:
@@ -131,8 +153,19 @@ def disable(volume: str | None, all_volumes: bool) -> None:
     show_done(options, "backup-policy", format_scope(namespace, name), "disabled")
 
 
-def _is_interactive() -> bool:
-    return sys.stdout.isatty() and current().output in ("table", "wide")
+def _exclude_host_paths(paths: tuple[str, ...], *, undo: bool) -> None:
+    from cloudless.cli.output.formats import show_result
+    from cloudless.client.operations.backups.volumes.policies import exclude_host_path
+
+    if not all(path.startswith("/") for path in paths):
+        raise click.UsageError("--host-path requires the absolute path on the node, as `backup run` prints it")
+    namespace = select_namespace(None)
+    with current().client() as client:
+        for path in paths:
+            exclude_host_path(client, namespace, path, undo=undo)
+    state = "no longer excluded" if undo else "excluded"
+    lines = [f"host path {path} of project {namespace} is {state} from backups" for path in paths]
+    show_result(current(), lines, {"project": namespace, "hostPaths": list(paths), "excluded": not undo})
 
 
 def _select_volumes(volume: str | None, all_volumes: bool) -> tuple[str, str]:

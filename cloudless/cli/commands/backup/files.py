@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from cloudless.cli.commands.backup.selection import parse_selection, selection_options
+from cloudless.cli.options.confirmation import confirm_plan
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_names import resolve_volume
@@ -64,8 +65,8 @@ def download(volume: str, path: str, destination: str, at: str | None, id: str |
     selection = _select_path(volume, path, at, id, exact=yes and Path(destination).is_file())
     if to_stdout and sys.stdout.isatty():
         raise click.UsageError("cannot write a download to a terminal; redirect the output, or specify a file")
-    if not to_stdout and not yes and Path(destination).is_file():
-        click.confirm(f"Replace the file {destination}?", abort=True, err=True)
+    if not to_stdout and Path(destination).is_file():
+        confirm_plan(f"Replace the file {destination}?", yes=yes)
 
     def open_output(is_directory: bool) -> AbstractContextManager[Write]:
         create = create_archive if is_directory else create_file

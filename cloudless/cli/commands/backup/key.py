@@ -109,14 +109,18 @@ def _check_key(key_file: Path) -> None:
 
 
 def _show_key(save_key: Path | None) -> None:
-    from cloudless.cli.interaction.recovery_key import show_result_with_key
+    from cloudless.cli.interaction.recovery_key import print_key, show_result_with_key
     from cloudless.client.operations.backups.volumes.targets import fetch_recovery_key
 
     options = current()
+    if save_key is None and options.output not in ("table", "wide"):
+        raise click.UsageError(f"the recovery key is not printed with `-o {options.output}`; add --save-key FILE")
     with options.client() as client:
-        if not fetch_recovery_key(client):
+        if not (recovery_key := fetch_recovery_key(client)):
             raise NotFound(
                 "there is no recovery key to show: an admin has already received it, or backups are not set up yet",
                 hint="the key is shown only once; if it is lost, run `cloudless backup key --replace --save-key FILE`",
             )
+        if save_key is None:
+            return print_key(client, recovery_key)
         show_result_with_key(client, options, [], {}, save_key, is_pending=True)

@@ -7,12 +7,13 @@ from typing import Any
 
 import click
 
-from cloudless.cli.commands.backup.selection import parse_selection, selection_options
+from cloudless.cli.commands.backup.selection import parse_backup_id, selection_options
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NODE, VOLUME
-from cloudless.cli.options.volume_backups import parse_time_us, wait_options
+from cloudless.cli.options.volume_backups import WAIT_TIMEOUT_S, select_time_us
 from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import plan_only_option, request_id_option
 
 
@@ -27,7 +28,7 @@ from cloudless.cli.options.write_options import plan_only_option, request_id_opt
 @click.option("--undo", is_flag=True, help="Return to the data from before the last restore, and restart the tasks.")
 @plan_only_option
 @yes_option
-@wait_options
+@wait_options(WAIT_TIMEOUT_S)
 @request_id_option
 def restore(
     volume: str, cancel: bool, yes: bool, wait: bool, wait_timeout: float, request_id: str, **flags: Any
@@ -35,7 +36,8 @@ def restore(
     """Restore VOLUME from a backup. By default, the newest backup is used.
 
     The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
-    restored data. The previous data is kept as a copy until you delete it, and --undo returns to it.
+    restored data, and the command fails if they do not start. The previous data is kept as a copy until you delete it,
+    and --undo returns to it.
 
     If the write-ahead log of PostgreSQL is streamed, --at restores the last commit up to that time. A time without
     a fraction includes its whole second.
@@ -54,7 +56,7 @@ def restore(
     if flags.pop("undo"):
         return _undo(namespace, name, flags, yes, wait_timeout if wait else None, request_id)
     dry_run = flags.pop("dry_run")
-    selection = _parse_selection(namespace, name, flags, request_id)
+    selection = _parse_selection(namespace, name, flags, request_id, dry_run=dry_run)
     with options.client() as client:
         if dry_run:
             return show_dry_run(options, restores.plan_restore(client, namespace, name, selection), undo=False)
@@ -77,10 +79,12 @@ def restore(
         if wait and volumes[0].state == "RESTORING":
             volumes = restores.wait_restored(client, namespace, name, response.order, wait_timeout)
         show_restore(client, options, volumes, is_repeated=is_repeated)
-        if wait:
-            wait_for_workloads(client, volumes, wait_timeout)
-        if wait or not yes:
-            _repeat_mismatches(response.mismatches)
+        try:
+            if wait:
+                wait_for_workloads(client, volumes, wait_timeout)
+        finally:  # A mismatch can be the reason why a workload does not start.
+            if wait or not yes:
+                _repeat_mismatches(response.mismatches)
 
 
 def _repeat_mismatches(mismatches: Iterable[str]) -> None:
@@ -91,7 +95,9 @@ def _repeat_mismatches(mismatches: Iterable[str]) -> None:
         warn(mismatch)
 
 
-def _parse_selection(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> dict[str, Any]:
+def _parse_selection(
+    namespace: str, name: str, flags: dict[str, Any], request_id: str, *, dry_run: bool
+) -> dict[str, Any]:
     from cloudless.cli.output.object_views import now_ms
     from cloudless.client.operations.volumes.volume_paths import build_new_name
     from cloudless.core.text.backup_labels import split_time
@@ -108,8 +114,9 @@ def _parse_selection(namespace: str, name: str, flags: dict[str, Any], request_i
             "`cloudless volume clone`. Otherwise, restore it under a new name, and then transfer that volume with "
             "`cloudless volume export` and `cloudless volume import`"
         )
-    selection = flags | parse_selection(at, flags["id"]) | {"new_name": new_name}
-    return selection | split_time(parse_time_us(at, now_ms())) if at else selection
+    selection = flags | {"id": parse_backup_id(at, flags["id"]), "new_name": new_name}
+    is_in_place = new_name in ("", name) and not dry_run
+    return selection | split_time(select_time_us(at, now_ms(), is_in_place=is_in_place)) if at else selection
 
 
 def _undo(
@@ -137,10 +144,12 @@ def _undo(
         if wait_timeout_s is not None and volumes[0].state == "RESTORING":
             volumes = wait_undone(client, namespace, name, response.order, wait_timeout_s)
         show_undo(client, options, volumes, is_repeated=is_repeated)
-        if wait_timeout_s is not None:
-            wait_for_workloads(client, volumes, wait_timeout_s)
-        if wait_timeout_s is not None or not yes:
-            _repeat_mismatches(response.mismatches)
+        try:
+            if wait_timeout_s is not None:
+                wait_for_workloads(client, volumes, wait_timeout_s)
+        finally:
+            if wait_timeout_s is not None or not yes:
+                _repeat_mismatches(response.mismatches)
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

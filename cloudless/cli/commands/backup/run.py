@@ -10,8 +10,9 @@ from cloudless.cli.commands.protect.selection import select_namespace
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_backups import wait_options
-from cloudless.cli.options.volume_names import is_attended, resolve_volume
+from cloudless.cli.options.volume_backups import WAIT_TIMEOUT_S
+from cloudless.cli.options.volume_names import resolve_volume
+from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 from cloudless.errors import BackupError, InvalidSpec, NotFound
 
@@ -21,22 +22,20 @@ if TYPE_CHECKING:
 
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME, required=False)
-@wait_options
-@click.option("--no-wait", is_flag=True, help="Only request the backup, and return before it exists.")
+@wait_options(WAIT_TIMEOUT_S)
 @request_id_option
 @accepts_yes
-def run(volume: str | None, wait: bool, no_wait: bool, wait_timeout: float, request_id: str) -> None:
+def run(volume: str | None, wait: bool, wait_timeout: float, request_id: str) -> None:
     """Back up VOLUME now, or all volumes of the current Compose project.
 
-    In a terminal or without VOLUME, the command waits, and fails if a backup fails. In a script, add --wait.
+    The command fails if a backup fails. It also fails after the backups if the project, or a service that mounts
+    VOLUME, writes to a host path, because host paths get no backup. Use `backup disable --host-path` to exclude one.
 
     The backup counts toward retention like a scheduled one, so it can make an earlier backup of the same day expire.
     """
-    if wait and no_wait:
-        raise click.UsageError("--wait cannot be combined with --no-wait")
-    timeout_s = None if no_wait else wait_timeout
+    timeout_s = wait_timeout if wait else None
     if volume is not None:
-        return _run(volume, timeout_s if wait or is_attended() else None, request_id, is_verification=False)
+        return _run(volume, timeout_s, request_id, is_verification=False)
     if request_id:
         raise click.UsageError("--request-id can be used only with VOLUME")
     try:
@@ -49,7 +48,7 @@ def run(volume: str | None, wait: bool, no_wait: bool, wait_timeout: float, requ
 
 @click.command(cls=Command)
 @click.argument("volume", type=VOLUME)
-@wait_options
+@wait_options(WAIT_TIMEOUT_S)
 @request_id_option
 @accepts_yes
 def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> None:
@@ -58,23 +57,38 @@ def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> Non
 
 
 def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verification: bool) -> None:
-    from cloudless.cli.output.formats import show_done, show_list, show_plain
-    from cloudless.cli.output.volume_backup_views import BACKUPS
-    from cloudless.client.operations.backups.volumes.backups import request_run, wait_for_run
+    from cloudless.client.operations.backups.volumes.backups import request_run, require_no_omitted_paths, wait_for_run
+
+    namespace, name = resolve_volume(volume)
+    with current().client() as client:
+        response = request_run(client, namespace, name, verify=is_verification, request_id=request_id)
+        if timeout_s is None:
+            _show_request(namespace, name, is_verification=is_verification)
+        else:
+            row = wait_for_run(client, namespace, name, response, timeout_s, verify=is_verification)
+            _show_backup(row, is_verification=is_verification)
+        if not is_verification:
+            require_no_omitted_paths(client, namespace, name)
+
+
+def _show_request(namespace: str, name: str, *, is_verification: bool) -> None:
+    from cloudless.cli.output.formats import show_done
     from cloudless.client.progress import report
     from cloudless.core.text.qualified_names import qualified
 
+    full_name = qualified(namespace, name)
+    show_done(current(), "volume", full_name, f"{'verification' if is_verification else 'backup'} requested")
+    if is_verification:
+        report(f"run `cloudless backup status {full_name}` to see the result")
+    else:
+        _warn_about_pending(full_name)
+
+
+def _show_backup(row: BackupRow, *, is_verification: bool) -> None:
+    from cloudless.cli.output.formats import show_list, show_plain
+    from cloudless.cli.output.volume_backup_views import BACKUPS
+
     options = current()
-    namespace, name = resolve_volume(volume)
-    with options.client() as client:
-        response = request_run(client, namespace, name, verify=is_verification, request_id=request_id)
-        if timeout_s is None:
-            full_name = qualified(namespace, name)
-            show_done(options, "volume", full_name, f"{'verification' if is_verification else 'backup'} requested")
-            if not is_verification:
-                return _warn_about_pending(full_name)
-            return report(f"run `cloudless backup status {full_name}` to see the result")
-        row = wait_for_run(client, namespace, name, response, timeout_s, verify=is_verification)
     if not is_verification:
         _warn_about_node_storage(row)
     if options.output in ("json", "yaml"):
@@ -87,10 +101,17 @@ def _back_up_project(namespace: str, timeout_s: float | None) -> None:
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.output.formats import show_list, show_result
     from cloudless.cli.output.volume_backup_views import BACKUPS
-    from cloudless.client.operations.backups.volumes.backups import list_eligible_volumes, request_run, wait_for_run
+    from cloudless.client.operations.backups.volumes.backups import (
+        list_eligible_volumes,
+        request_run,
+        require_no_omitted_paths,
+        wait_for_run,
+    )
 
     options, runs, rows = current(), {}, []
     with options.client() as client, defer_errors() as defer_rejection, defer_errors(BackupError) as defer_failure:
+        with defer_failure():
+            require_no_omitted_paths(client, namespace)
         if not (names := list_eligible_volumes(client, namespace)):
             raise NotFound(f"project {namespace} has no volume to back up", hint="run `cloudless volume list`")
         for name in names:
@@ -113,7 +134,7 @@ def _back_up_project(namespace: str, timeout_s: float | None) -> None:
 def _warn_about_pending(selection: str) -> None:
     from cloudless.client.progress import warn
 
-    warn(f"the backup does not exist yet; check `cloudless backup status {selection}`, or use --wait")
+    warn(f"the backup does not exist yet; check `cloudless backup status {selection}`")
 
 
 def _warn_about_node_storage(row: BackupRow) -> None:

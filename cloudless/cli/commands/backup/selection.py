@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from cloudless.cli.options.volume_backups import parse_time_ms
+from cloudless.cli.options.volume_backups import select_time_ms
 
 
 def selection_options(command: Any) -> Any:
@@ -24,8 +24,13 @@ def parse_selection(at: str | None, backup_id: str | None) -> dict[str, Any]:
     """Return the request fields for --at and --id."""
     from cloudless.cli.output.object_views import now_ms
 
+    return {"id": parse_backup_id(at, backup_id), "at_ms": select_time_ms(at, now_ms()) if at else 0}
+
+
+def parse_backup_id(at: str | None, backup_id: str | None) -> str:
+    """Validate --at and --id, and return the ID or ""."""
     if at == "" or backup_id in ("", "backup/"):
         raise click.UsageError("--at and --id must not be empty")
     if at and backup_id:
         raise click.UsageError("--at cannot be combined with --id")
-    return {"id": (backup_id or "").removeprefix("backup/"), "at_ms": parse_time_ms(at, now_ms()) if at else 0}
+    return (backup_id or "").removeprefix("backup/")

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.confirmation import accepts_yes, describe_cluster, yes_option
+from cloudless.cli.options.confirmation import accepts_yes, confirm_plan, describe_cluster, yes_option
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.target_credentials import read_target_settings, target_options
@@ -50,13 +50,14 @@ def add(name: str, url: str, append_only: bool, check_parts: int | None, save_ke
     S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If these credentials are append-only, also
     set PRUNE_AWS_ACCESS_KEY_ID and PRUNE_AWS_SECRET_ACCESS_KEY, which only coordinators use to remove expired backups.
     """
-    from cloudless.cli.interaction.recovery_key import show_result_with_key
+    from cloudless.cli.interaction.recovery_key import prepare_key_delivery, show_result_with_key
     from cloudless.client.operations.backups.volumes.targets import set_target
     from cloudless.client.progress import report_step
 
     options, settings = current(), read_target_settings(url, flags)
     settings |= {"append_only": append_only, "check_parts": check_parts}
     with options.client() as client:
+        prepare_key_delivery(client, save_key)
         with report_step(f"test of target {name}"):
             response = set_target(client, name, url, settings)
         line = f"backup-target/{name}" if options.output == "name" else f"backup-target/{name} configured"
@@ -166,9 +167,8 @@ def delete(name: str, force: bool, yes: bool) -> None:
     from cloudless.client.operations.backups.volumes.targets import delete_target
 
     options = current()
-    if not yes:
-        question = f"Remove target {name} from cluster {describe_cluster()}? Its backups will no longer be listed."
-        click.confirm(question, abort=True, err=True)
+    question = f"Remove target {name} from cluster {describe_cluster()}? Its backups will no longer be listed."
+    confirm_plan(question, yes=yes)
     with options.client() as client:
         delete_target(client, name, force=force)
     show_done(options, "backup-target", name, "deleted")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from cloudless.cli.options.unsupported_options import is_given, no_names
 from cloudless.cli.options.verbosity import verbose_option
 from cloudless.cli.options.write_options import plan_only_option
 
+EXIT_PROJECT_LOST = 1
 _SETUP_OPTIONS = ("backup_to", "notify", "key_file", "exclude", "standbys", "pitr", "dry_run")
 
 
@@ -40,7 +42,7 @@ def _parse_window(context: click.Context, option: click.Parameter, text: str | N
     "key_file",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Write the recovery key to this new file instead of printing it.",
+    help="Write the recovery key to this new file instead of printing it. Required without a terminal.",
 )
 @click.option("--exclude", multiple=True, metavar="VOLUME", help="Back up VOLUME, but add no standby. Can be repeated.")
 @click.option(
@@ -55,7 +57,11 @@ def _parse_window(context: click.Context, option: click.Parameter, text: str | N
     help="Stream PostgreSQL's write-ahead log, so that you can restore any second of this period, or `off`. "
     "Default: 7d in a project's first run, and unchanged afterward.",
 )
-@click.option("--check", is_flag=True, help="Only show what the project survives now.")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="Only show what the project survives now. Exit with 1 if the loss of all hosts would lose it.",
+)
 @plan_only_option
 @yes_option
 @verbose_option
@@ -85,19 +91,20 @@ def _check(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.cli.output.recovery_command import describe_recovery
     from cloudless.client.operations.backups.volumes.targets import find_project_target
     from cloudless.client.operations.protection.planning import check_protection
+    from cloudless.core.protection.outcomes import ALL_HOSTS, NO
     from cloudless.errors import Denied
 
-    options = current()
+    options, target = current(), None
     with options.client() as client:
-        show_summary(options, namespace, check_protection(client, namespace, read=options.read()), is_brief=False)
-        try:
+        summary = check_protection(client, namespace, read=options.read())
+        show_summary(options, namespace, summary, is_brief=False)
+        with suppress(Denied):  # A user who is limited to namespaces cannot list the targets.
             target = find_project_target(client, namespace, read=options.read())
-        except Denied:  # A user who is limited to namespaces cannot list the targets.
-            return
-    if target is None:
-        return
-    for line in ("", *describe_recovery(target, None, flags)):
-        click.echo(line, err=True)
+    if target is not None:
+        for line in ("", *describe_recovery(target, None, flags)):
+            click.echo(line, err=True)
+    if any(failure.kind == ALL_HOSTS and failure.survives == NO for failure in summary.failures):
+        click.get_current_context().exit(EXIT_PROJECT_LOST)
 
 
 def _set_up(namespace: str, flags: dict[str, Any]) -> None:
@@ -127,7 +134,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
             return show_plan(options, plan, key_file, is_result=True)
         target_settings = read_target_settings(plan.new_target_url, flags) if plan.new_target_url else None
         if not plan.proposal.recovery_key_saved:
-            require_key_destination(client, options, key_file)
+            require_key_destination(client, key_file)
         show_plan(options, plan, key_file, is_result=False)
         confirm_plan(f"Protect project {namespace}?", yes=flags["yes"])
         if plan.destination:

@@ -2,68 +2,120 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.database_probe import is_database_starting
+from cloudless.client.operations.workloads.crash_watch import CrashWatch
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.operations.workloads.rollouts import get_rollout
 from cloudless.client.operations.workloads.wait_causes import WaitCauses
-from cloudless.client.progress import report, warn
+from cloudless.client.progress import report
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import mounts_volume
 from cloudless.core.volumes.database_server_identity import may_start_server
-from cloudless.errors import UserError, WaitTimeout
+from cloudless.errors import RolloutFailed, UserError, WaitTimeout
+from cloudless.rpc.v1.objects_pb2 import PROBE_KIND_EXEC
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
-from cloudless.rpc.v1.workload_pb2 import Workload
+from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Workload
 
-TIMEOUT_S_MAX = 120.0
+TIMEOUT_S_MAX = 600.0
+"""The timeout of the whole command is much longer, because it includes the transfer of the data."""
+SETTLE_S = 3.0
+"""How long a workload without a health check must stay ready, because it is briefly ready before each crash too."""
+_DATA_IN_PLACE = "the data is in place, so do not repeat the command"
 
 
 def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], timeout_s: float) -> None:
-    """Wait until the workloads that mount the volumes, and those that depend on them, are ready or have failed.
+    """Wait until the workloads that mount the volumes, and those that depend on them, are ready.
 
-    A workload that is not ready causes only a warning. The data is in place, and an error would suggest a retry.
+    Raises RolloutFailed if a workload has failed or keeps crashing, and WaitTimeout if it is still not ready.
     """
     if not volumes:
         return
-    namespace = volumes[0].namespace
-    workloads: list[Workload] = []
-    recovering: set[str] = set()
-    causes = WaitCauses(timeout_s)
-
-    def describe_start(name: str) -> str:
-        with suppress(UserError):  # The workload was deleted in the meantime.
-            response = get_rollout(client, namespace, name)
-            return causes.check(response, "; ".join(response.hindrances) or "starting")
-        return "starting"
-
-    def poll() -> tuple[bool, None, dict[str, str]]:
-        listed = list_workloads(client, namespace)
-        users = [workload for workload in listed if any(mounts_volume(workload, volume.name) for volume in volumes)]
-        workloads[:] = _add_dependents(users, listed)
-        names = (workload.record.name for workload in workloads if _is_starting(workload))
-        starting = {name: describe_start(name) for name in names}
-        recovering.clear()
-        recovering.update(_list_recovering(client, [user for user in users if user.summary.ready]))
-        starting |= dict.fromkeys(recovering, "the database is starting")
-        return not starting, None, starting
-
+    namespace, startup = volumes[0].namespace, _Startup(client, volumes, timeout_s)
     try:
-        wait_for(poll, min(timeout_s, TIMEOUT_S_MAX), "ready: the workloads")
-        wait_for_network(client, namespace, (workload.record.name for workload in workloads))
+        workloads = wait_for(startup.poll, min(timeout_s, TIMEOUT_S_MAX), "ready: the workloads")
     except WaitTimeout as error:
-        warn(str(error) if error.needs_user else error.message)
+        if not error.needs_user:
+            error.hint = f"{_DATA_IN_PLACE}; run `cloudless workload list -n {namespace}`, and check the logs"
+        raise
+    wait_for_network(client, namespace, (workload.record.name for workload in workloads))
     for workload in workloads:
-        name = f"{namespace}/{workload.record.name}"
+        if workload.summary.ready:
+            report(f"workload {namespace}/{workload.record.name} is ready")
+
+
+class _Startup:
+    """The state of one wait. A workload may crash for as long as another one, such as its database, is starting."""
+
+    def __init__(self, client: Client, volumes: Sequence[PersistentVolume], timeout_s: float) -> None:
+        self._client = client
+        self._volumes = volumes
+        self._namespace = volumes[0].namespace
+        self._causes = WaitCauses(timeout_s)
+        self._crash_watch = CrashWatch()
+        self._settle_s = min(SETTLE_S, timeout_s / 2)
+        self._ready_since_s: dict[str, float] = {}
+        self._started: set[str] = set()
+
+    def poll(self) -> tuple[bool, list[Workload], dict[str, str]]:
+        listed = list_workloads(self._client, self._namespace)
+        users = [other for other in listed if any(mounts_volume(other, volume.name) for volume in self._volumes)]
+        workloads = _add_dependents(users, listed)
+        recovering = set(_list_recovering(self._client, [user for user in users if user.summary.ready]))
+        pending = self._read_pending(workloads)
+        self._raise_if_failed(pending, is_recovering=bool(recovering - pending.keys()))
+        reasons = {name: self._describe(response) for name, response in pending.items()}
+        reasons |= dict.fromkeys(recovering, "the database accepts no connections yet")
+        return not reasons, workloads, reasons
+
+    def _read_pending(self, workloads: Sequence[Workload]) -> dict[str, GetRolloutResponse]:
+        pending = {}
+        for workload in workloads:
+            name = workload.record.name
+            if not self._has_settled(workload):
+                pending[name] = self._read_rollout(workload)
+            elif name not in self._started:
+                self._started.add(name)
+                self._crash_watch.record_started(workload, time.monotonic())
+        return pending
+
+    def _has_settled(self, workload: Workload) -> bool:
+        name, now_s = workload.record.name, time.monotonic()
         if not _is_ready(workload):
-            warn(f"workload {name} is not ready; run `cloudless workload explain {name}` to see why")
-        elif workload.record.name in recovering:
-            warn(f"the database of workload {name} accepts no connections yet; its log shows why")
-        elif workload.summary.ready:
-            report(f"workload {name} is ready")
+            self._ready_since_s.pop(name, None)
+            return False
+        ready_s = now_s - self._ready_since_s.setdefault(name, now_s)
+        is_unchecked = workload.summary.ready and not workload.record.spec.HasField("readiness_probe")
+        return not is_unchecked or ready_s >= self._settle_s
+
+    def _read_rollout(self, workload: Workload) -> GetRolloutResponse:
+        response = GetRolloutResponse()
+        with suppress(UserError):  # The workload was deleted in the meantime.
+            response = get_rollout(self._client, self._namespace, workload.record.name)
+        response.workload.CopyFrom(workload)
+        return response
+
+    def _raise_if_failed(self, pending: dict[str, GetRolloutResponse], *, is_recovering: bool) -> None:
+        starting = {name for name, response in pending.items() if _is_starting(response, pending)}
+        for name, response in pending.items():
+            others = is_recovering or bool(starting - {name})
+            is_crashing = self._crash_watch.has_failed(
+                response.workload, response.crashes, time.monotonic(), others_are_starting=others
+            )
+            if response.workload.summary.state == "FAILED" or (is_crashing and response.crashing):
+                full_name = f"{self._namespace}/{name}"
+                raise RolloutFailed(
+                    f"workload {full_name} does not start: {response.crashing or response.last_crash or 'it failed'}",
+                    hint=f"{_DATA_IN_PLACE}; run `cloudless workload explain {full_name}` to see why",
+                )
+
+    def _describe(self, response: GetRolloutResponse) -> str:
+        return self._causes.check(response, "; ".join(response.hindrances) or "starting")
 
 
 def _add_dependents(selected: Sequence[Workload], listed: Sequence[Workload]) -> list[Workload]:
@@ -77,9 +129,11 @@ def _add_dependents(selected: Sequence[Workload], listed: Sequence[Workload]) ->
 
 
 def _list_recovering(client: Client, users: Sequence[Workload]) -> Iterator[str]:
+    """A database's own health check takes precedence, because the probe cannot detect every custom configuration."""
     for workload in users:
         record = workload.record
-        if not may_start_server(record.spec.command, record.spec.args):
+        has_health_check = record.spec.readiness_probe.kind == PROBE_KIND_EXEC
+        if has_health_check or not may_start_server(record.spec.command, record.spec.args):
             continue
         paths = [mount.mount_path for mount in record.spec.volumes if mount.persistent and not mount.read_only]
         tasks = list_tasks(client, record.namespace, record.name)
@@ -94,5 +148,6 @@ def _is_ready(workload: Workload) -> bool:
     return is_inactive or summary.ready + summary.completed >= summary.desired
 
 
-def _is_starting(workload: Workload) -> bool:
-    return not _is_ready(workload) and workload.summary.state != "FAILED"
+def _is_starting(response: GetRolloutResponse, pending: Collection[str]) -> bool:
+    is_waiting = any(entry.workload in pending for entry in response.workload.record.spec.after)
+    return not response.crashes and not is_waiting

@@ -50,5 +50,5 @@ def list_untested_warnings(results: Iterable[PresetResult]) -> Iterator[str]:
             name = qualified(volume.namespace, volume.name)
             yield (
                 f"the method {method} could not be tested for volume {name}: {error}; once the database is running, "
-                f"run `cloudless backup run {name} --wait`"
+                f"run `cloudless backup run {name}`"
             )

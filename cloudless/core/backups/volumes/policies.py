@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cloudless.core.backups.volumes import methods, placement
 from cloudless.core.cron import parse_cron, parse_time_zone
-from cloudless.core.model import BackupPolicy, Volume
+from cloudless.core.model import BackupPolicy, Volume, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.names import parse_name
@@ -87,14 +87,20 @@ def _list_uncovered_copies(view: View, namespace: str, name: str) -> Iterator[Un
         yield Uncovered(volume_namespace, subject, "only the current data of a volume is backed up")
 
 
-def _list_uncovered_mounts(view: View, namespace: str, name: str) -> Iterator[Uncovered]:
+def list_volume_workloads(view: View, namespace: str, name: str) -> Iterator[WorkloadRecord]:
+    """Yield the workloads that mount a volume. An empty name or namespace selects all workloads or namespaces."""
     parsed = parse_name(name)
     for _, workload in sorted(view.workloads.items()):
         record, mounts = workload.record, workload.record.spec.volumes
         uses_volume = parsed.workload == record.name if parsed else any(mount.claim == name for mount in mounts)
         if namespace in ("", record.namespace) and not record.deleted_at_ms and (uses_volume or not name):
-            for subject, reason in filter(None, map(_describe_uncovered_mount, mounts)):
-                yield Uncovered(record.namespace, f"{subject} of workload {record.name}", reason)
+            yield record
+
+
+def _list_uncovered_mounts(view: View, namespace: str, name: str) -> Iterator[Uncovered]:
+    for record in list_volume_workloads(view, namespace, name):
+        for subject, reason in filter(None, map(_describe_uncovered_mount, record.spec.volumes)):
+            yield Uncovered(record.namespace, f"{subject} of workload {record.name}", reason)
 
 
 def _describe_uncovered_mount(mount: Volume) -> tuple[str, str] | None:

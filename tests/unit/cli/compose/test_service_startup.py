@@ -3,8 +3,8 @@
 import pytest
 
 from cloudless.client.compose import service_startup
-from cloudless.client.compose.crash_watch import CrashWatch
 from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.workloads.crash_watch import CrashWatch
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1 import objects_pb2, workload_pb2

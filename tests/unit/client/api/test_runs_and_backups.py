@@ -30,6 +30,10 @@ def test_a_backup_is_returned_only_if_it_succeeded(cluster, coordinator):
     backup = cluster.backups.run("data")
     assert (backup.id, backup.state, backup.current, backup.captured_at) == ("new", "UNVERIFIED", True, NOON)
     assert cluster.backups.list()[-1] == backup
+    omitted = [{"workload": "db", "path": "/srv/db"}]
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}], omitted_host_paths=omitted)
+    with pytest.raises(BackupError, match="/srv/db of service db"):
+        cluster.backups.run("data")
     repository["backup"] = {"error": "the target is full"}
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}])
     with pytest.raises(BackupError, match="the target is full"):
@@ -43,6 +47,16 @@ def test_a_restore_waits_for_its_result_unless_the_timeout_is_zero(cluster, coor
     (volume,) = cluster.backups.restore("data", at=at, timeout=0)
     assert (volume.state, coordinator.requests[-1].at_ms) == ("RESTORING", at_ms)
     with pytest.raises(BackupError, match="bad pack"):
+        cluster.backups.restore("data")
+
+
+def test_a_restore_fails_if_its_workload_does_not_start(cluster, coordinator):
+    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, order="o", volumes=[restoring()])
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED")])
+    record = {"name": "db", "spec": {"volumes": [{"persistent": True, "claim": "data"}]}}
+    answer(coordinator, rpc.LIST_WORKLOADS, workloads=[{"record": record, "summary": {"desired": 1}}])
+    answer(coordinator, rpc.GET_ROLLOUT, crashes=3, crashing="exit code 1")
+    with pytest.raises(RolloutFailed, match="default/db does not start: exit code 1"):
         cluster.backups.restore("data")
 
 

@@ -110,6 +110,15 @@ def test_the_contents_of_the_target_limit_the_result(target, expected, upload):
     assert project.summarize().upload == upload
 
 
+def test_a_project_without_any_volume_backup_is_lost_unless_its_backups_are_disabled():
+    project = build_protected()
+    (repository,) = list_repositories(project.machine)
+    project.put(repository_key(repository), replace(repository, snapshots=()))
+    assert project.survives("all-hosts").startswith("no: no volume of the project has a backup")
+    project.put(keys.backup_policy("default", "data"), model.BackupPolicy(namespace="default", volume="data"))
+    assert project.survives("all-hosts").startswith("partly")
+
+
 def test_a_new_secret_is_reported_as_missing_and_stored_after_a_quiet_period():
     project, versions = (
         build_protected(),

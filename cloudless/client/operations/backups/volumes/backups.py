@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, build_row
 from cloudless.client.operations.backups.volumes.targets import list_targets
 from cloudless.client.operations.backups.volumes.transfer_progress import report_transfer
@@ -40,6 +42,19 @@ def list_eligible_volumes(client: Client, namespace: str) -> list[str]:
         else:
             names.append(volume.name)
     return names
+
+
+def require_no_omitted_paths(client: Client, namespace: str, volume: str = "") -> None:
+    """Raise BackupError if the namespace, or a workload of the volume, writes to a host path that is not excluded."""
+    if not (omitted := list_backups(client, namespace, volume).omitted_host_paths):
+        return
+    subjects = ", ".join(f"{entry.path} of service {entry.workload}" for entry in omitted)
+    options = " ".join(dict.fromkeys(f"--host-path {shlex.quote(entry.path)}" for entry in omitted))
+    raise BackupError(
+        f"the backup of project {namespace} is incomplete, because host paths are not backed up: {subjects}",
+        hint="move the data into a volume, or mount it with :ro if the service only reads it; if it needs no backup, "
+        f"run `cloudless backup disable -n {namespace} {options}`",
+    )
 
 
 def request_run(

@@ -13,12 +13,8 @@ from cloudless.errors import BackupError, BackupVerificationFailed
 from cloudless.rpc.v1.objects_pb2 import BackupRepository, VolumeSnapshot
 from cloudless.rpc.v1.volume_backup_pb2 import CoveredVolume
 
-TIMEOUT_S = 86_400.0
 
-
-def wait_for_first_verification(
-    client: Client, volume: CoveredVolume, timeout_s: float | None = None
-) -> VolumeSnapshot:
+def wait_for_first_verification(client: Client, volume: CoveredVolume, timeout_s: float) -> VolumeSnapshot:
     """Return the verified backup. Raises BackupError or WaitTimeout."""
     name = qualified(volume.namespace, volume.name)
     method = volume.method if volume.method in PRESETS else ""
@@ -34,7 +30,7 @@ def wait_for_first_verification(
         return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
 
     with report_step(f"first backup and verification of volume {name}"):
-        return wait_for(poll, TIMEOUT_S if timeout_s is None else timeout_s, f"verified: {subject}")
+        return wait_for(poll, timeout_s, f"verified: {subject}")
 
 
 def _find_verified(repository: BackupRepository, method: str, subject: str) -> VolumeSnapshot | None:

@@ -29,6 +29,11 @@ def enable_backups(
     return response
 
 
+def exclude_host_path(client: Client, namespace: str, path: str, *, undo: bool = False) -> None:
+    """Record that an absolute path needs no backup, or remove that record."""
+    client.call(rpc.DISABLE_VOLUME_BACKUPS, pb.DisableVolumeBackupsRequest(namespace=namespace, volume=path, undo=undo))
+
+
 def disable_backups(client: Client, namespace: str, volume: str) -> None:
     request = pb.DisableVolumeBackupsRequest(namespace=namespace, volume=volume)
     for covered in client.call(rpc.DISABLE_VOLUME_BACKUPS, request).still_enabled:

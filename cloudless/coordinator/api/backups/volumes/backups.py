@@ -16,6 +16,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
 from cloudless.core.backups.recovery import readiness, state_backups
 from cloudless.core.backups.volumes import catalog, placement, requests
+from cloudless.core.backups.volumes.host_paths import list_omitted_paths
 from cloudless.core.backups.volumes.planner import plan_repository_write
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS
 from cloudless.core.backups.volumes.schedule import compute_next_backup_ms
@@ -67,8 +68,10 @@ class VolumeBackupHandlers:
         repositories = catalog.list_repositories(view, namespace, volume)
         repositories.sort(key=lambda repository: (repository.namespace, repository.volume, repository.created_at_ms))
         recovery = readiness.assess_targets(view, namespace, volume) if request.include_recovery else []
+        omitted = list_omitted_paths(view, namespace, volume) if namespace else []
         return pb.ListVolumeBackupsResponse(
             header=self._access.header(),
+            omitted_host_paths=[pb.OmittedHostPath(**entry._asdict()) for entry in omitted],
             recovery=[pb.TargetRecovery(**asdict(target)) for target in recovery],
             repositories=[
                 _describe_repository(view, repository, active.get(catalog.repository_key(repository)), now_ms)

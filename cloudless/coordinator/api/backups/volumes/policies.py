@@ -15,7 +15,7 @@ from cloudless.coordinator.api.backups.volumes.recovery_key import (
 )
 from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_profiles
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
+from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.methods import method_notes, method_selection
@@ -23,6 +23,7 @@ from cloudless.core.backups.methods.method_advice import Profiles
 from cloudless.core.backups.methods.preset_checks import PresetResult, add_obstacles, list_untested_warnings
 from cloudless.core.backups.volumes import catalog, methods, placement
 from cloudless.core.backups.volumes.commands import get_command_workload
+from cloudless.core.backups.volumes.host_paths import plan_exclusion
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.requests import explain_missing_volume
@@ -85,6 +86,10 @@ class PolicyHandlers:
     async def DisableVolumeBackups(
         self, request: pb.DisableVolumeBackupsRequest, context: Any
     ) -> pb.DisableVolumeBackupsResponse:
+        if request.volume.startswith("/"):
+            return await self._exclude_host_path(request, context)
+        if request.undo:
+            raise InvalidSpec([FieldViolation("undo", "can be set only if `volume` is a host path")])
         namespace, volume = _parse_scope(request)
 
         def decide(view: View) -> WriteDecision:
@@ -108,6 +113,20 @@ class PolicyHandlers:
         return pb.DisableVolumeBackupsResponse(
             header=self._access.header(written.revision), still_enabled=still_enabled
         )
+
+    async def _exclude_host_path(
+        self, request: pb.DisableVolumeBackupsRequest, context: Any
+    ) -> pb.DisableVolumeBackupsResponse:
+        namespace = request.namespace
+        require_valid_names(namespace, None)
+
+        def decide(view: View) -> WriteDecision:
+            change = plan_exclusion(view, namespace, request.volume, is_excluded=not request.undo)
+            event = self._access.event("NamespaceSet", f"namespace/{namespace}", change.reason)
+            return WriteDecision(with_puts(change, event), {})
+
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
+        return pb.DisableVolumeBackupsResponse(header=self._access.header(written.revision))
 
     async def _check_presets(
         self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles, timeout_s: float

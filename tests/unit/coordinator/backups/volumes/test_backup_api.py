@@ -1,6 +1,7 @@
 """Validation, secrecy and permissions in the API for volume backups."""
 
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +15,7 @@ from cloudless.core import keys
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
-from cloudless.core.model import Role, StateBackupStatus, Volume
+from cloudless.core.model import ClusterRecord, Role, StateBackupStatus, Volume
 from cloudless.core.monitoring.disk_usage.items import list_target_items
 from cloudless.core.monitoring.problems.volume_backup_problems import find_volume_backup_problems
 from tests.harness.virtual_time import virtually
@@ -142,6 +143,35 @@ async def test_enable_keeps_other_settings_and_lists_uncovered_data(tmp_path):
             "bind mount /srv/uploads of workload db",
         ]
         assert [volume.name for volume in (await rig.call("DisableVolumeBackups")).still_enabled] == ["data"]
+
+
+async def list_omitted(rig, volume=""):
+    response = await rig.call("ListVolumeBackups", namespace="default", volume=volume)
+    return [(entry.workload, entry.path) for entry in response.omitted_host_paths]
+
+
+@virtually
+async def test_a_host_path_with_data_is_omitted_until_a_user_excludes_it(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.14"))
+        system_paths = ("/var/run/docker.sock", "/dev/dri", "/etc/localtime", "/", "/opt/app/app.sock")
+        others = [replace(BIND_MOUNT, host_path=path) for path in system_paths]
+        others.append(replace(BIND_MOUNT, host_path="/srv/music", read_only=True))
+        await rig.put_workload(claim("data"), BIND_MOUNT, *others)
+        await rig.enable()
+        assert await list_omitted(rig) == await list_omitted(rig, "data") == [("db", "/srv/uploads")]
+        assert await list_omitted(rig, "unrelated") == []
+        exclude = partial(rig.call, "DisableVolumeBackups", namespace="default", volume="/srv/uploads/")
+        with pytest.raises(errors.Conflict, match=r"feature level 0\.15"):
+            await exclude()
+        await rig.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.15"))
+        with pytest.raises(errors.NotFound, match="/srv/typo"):
+            await exclude(volume="/srv/typo")
+        await exclude()
+        assert await list_omitted(rig) == []
+        assert [policy.enabled for policy in (await rig.call("ListVolumeBackups")).policies] == [True]
+        await exclude(undo=True)
+        assert await list_omitted(rig) == [("db", "/srv/uploads")]
 
 
 @virtually
