@@ -6,6 +6,7 @@ Commands that never prompt also accept `--yes`, so that scripts can pass it to e
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from typing import Any
 
 import click
@@ -41,6 +42,15 @@ def confirm_plan(question: str, *, yes: bool, option: str = "--yes") -> None:
 def offer(question: str, *, default: bool | None = False) -> bool:
     """Offer an optional step, without which the command is still safe. Without a terminal, it is declined."""
     return is_interactive() and click.confirm(question, default=default, err=True)
+
+
+def choose(question: str, answers: Sequence[str]) -> str:
+    """Ask for one of several answers, without a default. Call this only in a terminal."""
+    click.echo(question, err=True)
+    for number, answer in enumerate(answers, 1):
+        click.echo(f"  {number}) {answer}", err=True)
+    chosen: int = click.prompt("Number", type=click.IntRange(1, len(answers)), err=True)
+    return answers[chosen - 1]
 
 
 def describe_cluster() -> str:
