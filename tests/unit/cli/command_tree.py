@@ -37,9 +37,7 @@ ARGUMENTS = {
     "backup enable": "--all",
     "backup restore": "web --cancel",
     "backup run": "web",
-    "ca rotate-key": "--no-wait",
     "cluster autopilot set": "--defaults",
-    "cluster replace": "web --no-wait",
     "cluster scheduler set": "--defaults",
     "cluster update-member": "web --raft-address 127.0.0.1:1",
     "cluster upgrade": "--finish",
@@ -62,11 +60,9 @@ ARGUMENTS = {
     "registry login": "registry.invalid --helper pass",
     "registry logout": "registry.invalid",
     "secret set": "web -f wéb.yaml",
-    "task restart": "web --no-wait",
-    "task stop": "web --no-wait",
     "token create": "--role viewer --description Zoë",
     "user grant": "web --role admin",
-    "user invite": "ann",
+    "user invite": "ann --bind shop",
     "volume move": "web --cancel",
     "volume revert": "web 1",
     "workload apply": "-f wéb.yaml",
@@ -98,7 +94,8 @@ def build_arguments(path):
     parameters = COMMANDS[path].params
     required = ["web" for parameter in parameters if isinstance(parameter, click.Argument) and parameter.required]
     confirmation = ["--yes"] if any("--yes" in parameter.opts for parameter in parameters) else []
-    return [*path.split(), *(ARGUMENTS[path].split() if path in ARGUMENTS else required), *confirmation]
+    no_wait = ["--no-wait"] if any("--no-wait" in parameter.secondary_opts for parameter in parameters) else []
+    return [*path.split(), *(ARGUMENTS[path].split() if path in ARGUMENTS else required), *confirmation, *no_wait]
 
 
 def prepare_directory(directory):
