@@ -163,7 +163,7 @@ class HostBench:
             "image": f"{self._testbed.images.registry}/postgres:1",
             "restart": "always",
             "stop_signal": "SIGINT",
-            "ports": [f"{port}:{postgresql.PORT}"],
+            "ports": [f"0.0.0.0:{port}:{postgresql.PORT}"],
             "volumes": ["data:/var/lib/postgresql"],
         }
         return {"services": {"db": database}, "volumes": {"data": volume}}

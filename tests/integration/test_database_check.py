@@ -127,3 +127,45 @@ def test_built_and_pushed_images_are_checked(shell):
     write_project(shell, "build: .")
     write_dockerfile(shell, 16)
     shell.compose("up", "-d", "--build")  # The local image is still version 17 before the build.
+
+
+def test_an_image_update_and_an_apply_are_checked(shell, registry):
+    write_project(shell, publish(registry, "stable", 16))
+    shell.compose("up", "-d")
+    tasks, namespace, tag = shell.tasks(), ("-n", shell.folder.name), f"{registry.address}/postgres:stable"
+    publish(registry, "stable", 17)
+    publish(registry, 17, 17)
+    manifest = shell.compose("convert").stdout
+    shell.write("db.yaml", manifest.replace("postgres:stable", "postgres:17"))
+
+    for command in (("image", "update", tag, "--yes"), ("workload", "apply", "-f", "db.yaml")):
+        result = shell.cloudless(*command, *namespace)
+        message = " ".join(result.stderr.split())
+        assert result.returncode == 5, message
+        assert WRONG_VERSION in message
+        assert "--accept database-version" in message
+    assert shell.tasks() == tasks
+    accepted = shell.cloudless("workload", "apply", "-f", "db.yaml", "--accept", "database-version", "--no-wait")
+    assert accepted.returncode == 0, accepted.stderr
+    assert "postgres:17" in shell.cloudless("workload", "get", "db", *namespace, "-o", "yaml").stdout
+
+
+def test_a_database_port_needs_an_address(shell):
+    def write_port(address):
+        port = f"{{target: 6379, published: 16379, mode: host{address}}}"
+        shell.write(
+            "compose.yaml", f"services: {{db: {{image: {IMAGE}, command: sleep 3600, ports: [{port}], {QUICK}}}}}"
+        )
+
+    warning = "opens Redis to everyone"
+    write_port("")
+    assert_refused(shell, "service db would open Redis to everyone on port 16379", "--yes")
+    shell.compose("up", "-d", "--accept", "public-database")
+    shell.compose("up", "-d")
+    tasks = shell.tasks()
+    assert warning in " ".join(shell.cloudless("status").stdout.split())
+
+    write_port(", host_ip: 0.0.0.0")
+    shell.compose("up", "-d")
+    assert shell.tasks() == tasks
+    shell.cluster.until(lambda: warning not in " ".join(shell.cloudless("status").stdout.split()), "the warning ends")

@@ -34,7 +34,7 @@ def test_tls_connections_work_with_a_key_that_belongs_to_the_user_postgres(shell
             secrets: [crt, {{source: key, uid: postgres, gid: "70", mode: 0400}}]
             stop_signal: SIGINT
             x-cloudless:
-              ports: [{{name: sql, containerPort: {postgresql.PORT}, hostPort: {port}}}]
+              ports: [{{name: sql, containerPort: {postgresql.PORT}, hostPort: {port}, publishAddress: 0.0.0.0}}]
               rollout: {{minReady: 1s}}
         secrets:
           key: {{file: key.pem}}

@@ -13,10 +13,13 @@ from cloudless.client.api.manifest_sources import load_manifests
 from cloudless.client.api.session import Session, SessionBound
 from cloudless.client.api.stream import Stream
 from cloudless.client.api.timestamps import to_datetime
+from cloudless.client.compose.hooks import Hooks
+from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.operations.polling import wait_deleted
 from cloudless.client.operations.workloads import lifecycle, queries, rollouts
 from cloudless.client.operations.workloads.apply import apply_workloads
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.safeguards.risk import parse_kinds
 from cloudless.rpc.v1 import workload_pb2
 
 
@@ -112,24 +115,30 @@ class Rollout(SessionBound):
 class Workloads(SessionBound):
     """The workloads of a cluster."""
 
-    def apply(self, *manifests: str | PathLike[str] | Mapping[str, object], namespace: str | None = None) -> Rollout:
+    def apply(
+        self,
+        *manifests: str | PathLike[str] | Mapping[str, object],
+        namespace: str | None = None,
+        accept: Sequence[str] = (),
+    ) -> Rollout:
         """Create or update workloads in one atomic change. The method does not wait for their tasks.
 
         Args:
             manifests: Either the paths of manifest files and directories, or manifests as dictionaries.
             namespace: The namespace for manifests that do not specify one.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `database-version`.
 
         Raises:
             InvalidSpec: A manifest is invalid or cannot be read. Nothing was changed.
-            Conflict: A manifest conflicts with another workload. Nothing was changed.
+            Conflict: A manifest conflicts with another workload, or has a risk. Nothing was changed.
         """
-        return Rollout(self._session, self._apply(manifests, namespace, dry_run=False))
+        return Rollout(self._session, self._apply(manifests, namespace, accept, dry_run=False))
 
     def preview(
         self, *manifests: str | PathLike[str] | Mapping[str, object], namespace: str | None = None
     ) -> tuple[WorkloadChange, ...]:
         """Validate manifests and return the changes that `apply` would make, without changing anything."""
-        return tuple(map(_to_change, self._apply(manifests, namespace, dry_run=True)))
+        return tuple(map(_to_change, self._apply(manifests, namespace, (), dry_run=True)))
 
     def list(self, *, labels: Mapping[str, str] | None = None, namespace: str | None = None) -> tuple[Workload, ...]:
         """Return all workloads, or only the workloads that have all of the given `labels`."""
@@ -218,16 +227,24 @@ class Workloads(SessionBound):
         return self._session.stream(open_lines)
 
     def _apply(
-        self, sources: Sequence[str | PathLike[str] | Mapping[str, object]], namespace: str | None, *, dry_run: bool
+        self,
+        sources: Sequence[str | PathLike[str] | Mapping[str, object]],
+        namespace: str | None,
+        accept: Sequence[str],
+        *,
+        dry_run: bool,
     ) -> Sequence[workload_pb2.ApplyResult]:
         namespace = namespace or None  # an empty string must not bypass the session's namespace
+        accepted = parse_kinds(accept)
         with self._session.operation() as client:
+            review = RiskReview(client, Hooks(), namespace or "default", accepted)
             return apply_workloads(
                 client,
                 load_manifests(sources),
                 self._session.select_namespace(namespace),
                 self._session.find_namespace_source(namespace),
                 dry_run=dry_run,
+                review=review.show if dry_run else review.confirm,
             )
 
     def _track(self, workload: workload_pb2.Workload) -> Rollout:

@@ -100,6 +100,7 @@ from cloudless.coordinator.api.volumes.volume_import import VolumeImportHandler
 from cloudless.coordinator.api.volumes.volume_transfers import VolumeTransfers
 from cloudless.coordinator.api.volumes.volume_undelete_handler import VolumeUndeleteHandler
 from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
+from cloudless.coordinator.api.workload_risks import RiskCheck
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.cluster.election.leadership import Leadership
@@ -219,8 +220,9 @@ class HandlerTable:
     def _build_workload_services(self, images: ImageUpdateHandlers) -> Services:
         context, access = self.context, self.context.access
         make_plan, resolver, domain = context.planner.make, context.image_resolver, context.settings.dns_domain
+        maps, risks = self.sessions.maps.progress, RiskCheck(context)
         workloads = WorkloadHandlers(
-            access, context.read_manifests, make_plan, domain, context.problems, resolver, self.sessions.maps.progress
+            access, context.read_manifests, make_plan, domain, context.problems, resolver, maps, risks
         )
         return {
             "compose": (
@@ -248,7 +250,8 @@ class HandlerTable:
             ),
             "workloads": (
                 workloads,
-                RolloutHandlers(access, make_plan, resolver),
+                risks,
+                RolloutHandlers(access, make_plan, resolver, risks),
                 LogHandlers(access, context.dialer),
                 ImageHandlers(context),
             ),

@@ -39,6 +39,7 @@ from cloudless.coordinator.api.state_access import (
 from cloudless.coordinator.api.volumes.data_loss_warnings import find_scale_warnings, find_spec_warnings
 from cloudless.coordinator.api.workload_admission import authorize_updates, build_lifecycle_write, build_write
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_workload
+from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.monitoring.problems.messages import to_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
@@ -48,6 +49,7 @@ from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
 from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import (
     WorkloadManifest,
@@ -118,7 +120,9 @@ class WorkloadHandlers:
         problems: ProblemMonitor | None = None,
         resolver: ImageResolver | None = None,
         maps: MapProgress | None = None,
+        risks: RiskCheck | None = None,
     ) -> None:
+        self._risks = risks
         self._maps = maps
         self._resolver = resolver
         self._problems = problems or ProblemMonitor(access.replica, access.clock)
@@ -232,11 +236,13 @@ class WorkloadHandlers:
         manifests, image_warnings = await resolve_for_apply(
             self._resolver, self._access.view, manifests, request, context
         )
+        risks = await self._find_risks(manifests, request)
         changes: _Changes = {}
 
         def decide(view: View) -> WriteDecision:
             nonlocal changes
             decision, changes = self.decide_apply(view, manifests, request)
+            reject_risks(risks)
             return decision
 
         if request.dry_run:
@@ -257,6 +263,13 @@ class WorkloadHandlers:
         for result, warnings in zip(results, image_warnings, strict=False):
             result.warnings.extend(warnings)
         return pb.ApplyWorkloadResponse(header=self._access.header(revision), **{**answer, "results": results})
+
+    async def _find_risks(self, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> list[Risk]:
+        is_project = all(PROJECT_LABEL in manifest.labels for manifest in manifests)
+        is_compose_command = is_project and any(map(request.HasField, ("compose", "images", "source")))
+        if self._risks is None or request.dry_run or is_compose_command:
+            return []
+        return await self._risks.check_manifests(manifests, _get_origin(request), request.accepted_risks)
 
     def _add_warnings_and_exposure(
         self, results: list[pb.ApplyResult], manifests: Manifests, changes: _Changes, dry_run: bool

@@ -110,6 +110,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.WorkloadService/DeleteWorkload": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/ExplainWorkload": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/PlanWorkload": "MANIFEST",
+    "cloudless.rpc.v1.WorkloadService/FindRisks": "MANIFEST",
     "cloudless.rpc.v1.WorkloadService/GetRollout": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/UpdateRollout": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.WorkloadService/ListRevisions": "FIELD_OR_DEFAULT",

@@ -263,6 +263,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.WorkloadService/DeleteWorkload": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/ExplainWorkload": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/PlanWorkload": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.WorkloadService/FindRisks": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/GetRollout": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/UpdateRollout": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.WorkloadService/ListRevisions": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

@@ -27,7 +27,7 @@ this (`core.network.external_access.change_warnings`).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cloudless.core import feature_gates
@@ -85,6 +85,8 @@ def complete_spec(
     `existing` is the stored workload, if any, and `level` is the cluster's feature level. With `renew`, the workload
     switches to the current defaults. Raises InvalidSpec if a field requires a higher feature level.
     """
+    if not has_reached(level, feature_gates.SAFE_DEFAULTS):
+        spec = _omit_wildcard_addresses(spec)
     _check_feature_level(spec, level)
     if not has_reached(level, feature_gates.MANIFEST_DEFAULTS):
         return CompletedSpec(spec, "")
@@ -111,6 +113,13 @@ def recorded_level(level: str) -> str:
     The result is "" at level 0.1, which does not support the field.
     """
     return level if has_reached(level, feature_gates.MANIFEST_DEFAULTS) else ""
+
+
+def _omit_wildcard_addresses(spec: WorkloadSpec) -> WorkloadSpec:
+    """An older coordinator would treat `0.0.0.0` as an address that no node has, and close the port."""
+    used = (port for port in spec.service.ports if port.port or port.published)
+    ports = tuple(replace(port, published_address=port.bound_address) for port in used)
+    return replace(spec, service=replace(spec.service, ports=ports))
 
 
 def _check_feature_level(spec: WorkloadSpec, level: str) -> None:

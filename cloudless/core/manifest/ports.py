@@ -12,6 +12,7 @@ from ipaddress import IPv4Address
 
 from cloudless.core.manifest.names import check_unique_name
 from cloudless.core.model import Port, PortProtocol, ServicePort
+from cloudless.core.model.service import ALL_ADDRESSES
 from cloudless.core.text.field_reader import Fields, describe, quote
 
 PORTS_MAX = 64
@@ -54,7 +55,7 @@ def split_ports(entries: list[PortEntry]) -> tuple[tuple[Port, ...], tuple[Servi
             name=entry.name, port=entry.port, published=entry.published, published_address=entry.published_address
         )
         for entry in entries
-        if entry.port or entry.published
+        if entry.port or entry.published or entry.published_address
     )
     return ports, service_ports
 
@@ -79,7 +80,8 @@ def join_ports(stored: tuple[tuple[Port, ...], tuple[ServicePort, ...]]) -> Iter
 def check_port(port: PortEntry, item: Fields, earlier: list[PortEntry]) -> None:
     """Validate an entry of `ports`. Port names must be unique, and port numbers must be unique for each protocol."""
     check_unique_name(item, port.name, [other.name for other in earlier], "port")
-    if port.published_address and not port.published and not item.problems.has(item.at("publish")):
+    is_bound = port.published_address not in ("", ALL_ADDRESSES)
+    if is_bound and not port.published and not item.problems.has(item.at("publish")):
         item.problems.add(
             item.at("publishAddress"),
             "this field requires `publish`, because a host port always listens on all addresses",
@@ -88,12 +90,10 @@ def check_port(port: PortEntry, item: Fields, earlier: list[PortEntry]) -> None:
 
 
 def read_address(item: Fields, name: str) -> str:
-    """Parse a port's `publishAddress` field, which is the IPv4 address of the node on which the port is published.
-    Return "" if the port is published on all addresses.
-    """
+    """Parse a port's `publishAddress` field, which is the IPv4 address of the node on which the port is published."""
     text = item.text(name, length_max=64)
     try:
-        address = IPv4Address(text or "0.0.0.0")
+        address = IPv4Address(text or ALL_ADDRESSES)
     except ValueError:
         address = None
     if address is None or address.is_multicast or address.is_reserved:
@@ -101,7 +101,7 @@ def read_address(item: Fields, name: str) -> str:
         return ""
     if address.is_loopback and text != "127.0.0.1":
         item.problems.add(item.at(name), f"must be 127.0.0.1 to publish on the loopback interface, not {text}")
-    return "" if address.is_unspecified else str(address)
+    return str(address) if text else ""
 
 
 def _check_numbers(item: Fields, port: PortEntry, others: list[PortEntry]) -> None:

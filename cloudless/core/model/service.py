@@ -18,6 +18,8 @@ DRAIN_TIMEOUT_S = 30.0
 """The default for `drainTimeout`."""
 HOLD_TIMEOUT_S = 30.0
 """The default for `holdTimeout`."""
+ALL_ADDRESSES = "0.0.0.0"
+"""As a `published_address`, this works like no address, and states that the port is meant to be open to everyone."""
 
 
 class RouteTls(Enum):
@@ -123,13 +125,18 @@ class ServicePort(Evolving):
 
     `port` is the number at the service address, and `published` is the number on every node. 0 means that the number is
     not set. If `published_address` is set, the port is published only on that address, which is either the loopback
-    address of every node or an address of one node.
+    address of every node or an address of one node. `ALL_ADDRESSES` also applies to the task port's host port.
     """
 
     name: str
     port: int = 0
     published: int = 0
     published_address: str = ""
+
+    @property
+    def bound_address(self) -> str:
+        """The only address on which the port is published, or "" for all addresses."""
+        return "" if self.published_address == ALL_ADDRESSES else self.published_address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -83,7 +83,7 @@ def fit_service(spec: WorkloadSpec, earlier: WorkloadSpec) -> ServiceSpec:
     return replace(
         spec.service,
         aliases=spec.service.aliases if earlier.ports or earlier.container.discover_ports else (),
-        ports=tuple(service_port for service_port in ports if service_port.port or service_port.published),
+        ports=tuple(port for port in ports if port.port or port.published or port.published_address),
         routes=tuple(route for route in routes if route.port or route.redirect),
     )
 

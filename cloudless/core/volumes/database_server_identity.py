@@ -94,11 +94,15 @@ def is_same_server(first: Program, second: Program, kind: str) -> bool:
 
 
 def starts_database_server(image: str, argv: Sequence[str]) -> bool:
-    """Return whether a command starts a database server. Without a command, the image's name is checked."""
+    return bool(list_servers(image, argv))
+
+
+def list_servers(image: str, argv: Sequence[str]) -> frozenset[str]:
+    """Return the database servers that a command starts. Without a command, the image's name is checked."""
     if not argv or argv[0].startswith("-"):
         name = get_image_name(image)
         argv = (_SERVER_IMAGES.get(name, name),)
-    return bool(find_started_servers(argv))
+    return find_started_servers(argv)
 
 
 def may_start_server(command: Sequence[str], args: Sequence[str], kinds: Collection[str] = SERVER_EXECUTABLES) -> bool:

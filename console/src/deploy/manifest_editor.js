@@ -2,6 +2,7 @@
 
 import { call, get } from "../api.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
+import { RISK_CHECK, withRisks } from "../changes/risks.js";
 import { isComposeService, pathOf } from "../changes/workloads.js";
 import { panel } from "../ui/components.js";
 import { CodeEditor } from "./code_editor.js";
@@ -37,11 +38,11 @@ export async function loadManifestEditor(context, { namespace, workload: name, r
       return showDeployment(context, results[0].namespace, { ...response, workloads: results });
     };
     const cards = workloads.map((plan) => workloadPlan(plan, { title: fullName(plan) }));
-    return {
+    return withRisks({
       title: "Deploy the manifest", verb: "Deploy", danger: Boolean(warning), typedName: warning && name, showResult,
       content: [noticeList([warning], "warning"), cards],
       request: workloads.some(({ action }) => action !== "unchanged") ? request : null,
-    };
+    }, await findRisks(manifest), name || workloads[0]?.name);
   }
 
   function onDiscard() {
@@ -67,6 +68,17 @@ async function planManifest(manifest, namespace) {
   } catch (error) {
     if (!error.problems?.length) throw error;
     return { problems: error.problems.map((problem, index) => ({ ...problem, hint: index ? "" : error.hint })) };
+  }
+}
+
+// A coordinator that does not have the method also rejects no risk.
+async function findRisks(manifest) {
+  try {
+    const options = { body: { manifest, recordEdits: true }, ...RISK_CHECK };
+    return (await call("POST", "/v1/WorkloadService/FindRisks", options)).risks;
+  } catch (error) {
+    if (![404, 405].includes(error.status)) throw error;
+    return [];
   }
 }
 

@@ -3,6 +3,7 @@
 import { call } from "../api.js";
 import { InputError, openChangeDialog } from "../changes/change_dialog.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
+import { RISK_CHECK, withRisks } from "../changes/risks.js";
 import { liveRollout } from "../changes/rollout.js";
 import { isComposeService, pathOf, readWorkload } from "../changes/workloads.js";
 import { h } from "../dom.js";
@@ -42,12 +43,12 @@ export async function planEdit(context, target, workload, edit) {
 // Return a plan for `openChangeDialog` with the `response` of the dry run, or null if nothing would change.
 export async function previewEdit(context, target, edit, action) {
   const path = `${pathOf(target)}/edit`;
-  const response = await call("POST", path, { body: { ...edit, dryRun: true } });
+  const response = await call("POST", path, { body: { ...edit, dryRun: true }, ...RISK_CHECK });
   const { plan, otherPlans = [], revision, planToken } = response;
   if (!planToken && (edit.route || "running" in edit)) throw new InputError(UPGRADE_NEEDED);
   const plans = [plan, ...otherPlans].filter((planned) => planned.action !== "unchanged");
   if (!plans.length) return null;
-  return {
+  return withRisks({
     response,
     content: plans.map((planned) => workloadPlan(planned, { action })),
     request: { path, body: { ...edit, planToken }, revision },
@@ -59,7 +60,7 @@ export async function previewEdit(context, target, edit, action) {
       const warning = releaseTooLarge && `Release ${release} is too large to store, so you cannot restore it later.`;
       return { element: [element, noticeList([warning], "warning")], end };
     },
-  };
+  }, response.risks, target.name);
 }
 
 function describeComposeFile({ updatesSource, composeFragment }, { removeEnv = [], route }) {

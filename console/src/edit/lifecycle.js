@@ -28,7 +28,7 @@ function openTransition(context, target, { verb, running, note, unchanged }) {
   async function loadPlan() {
     const preview = await previewEdit(context, target, { running }, running ? "start" : "stop");
     if (!preview) return { content: h("p", {}, unchanged) };
-    return { ...preview, verb, danger: !running, content: [preview.content, h("p", { class: "dim" }, note)] };
+    return { danger: !running, ...preview, verb, content: [preview.content, h("p", { class: "dim" }, note)] };
   }
   return openChangeDialog({ title: `${verb} ${target.namespace}/${target.name}`, loadPlan });
 }

@@ -3,6 +3,7 @@
 import { get } from "../api.js";
 import { openChangeDialog } from "../changes/change_dialog.js";
 import { workloadPlan } from "../changes/plan.js";
+import { RISK_CHECK, withRisks } from "../changes/risks.js";
 import { liveRollout } from "../changes/rollout.js";
 import { isComposeService, isStopped, pathOf, readWorkload } from "../changes/workloads.js";
 
@@ -12,9 +13,9 @@ export function openRestart(context, target) {
 }
 
 async function planRestart(context, target) {
-  const [{ record, summary }, { plan, revision }] = await Promise.all([
+  const [{ record, summary }, { plan, revision, risks }] = await Promise.all([
     readWorkload(target),
-    get(`${pathOf(target)}/rollout/plan`, { action: "ROLLOUT_ACTION_RESTART" }),
+    get(`${pathOf(target)}/rollout/plan`, { action: "ROLLOUT_ACTION_RESTART" }, RISK_CHECK),
   ]);
   const keepFiles = isComposeService(record); // This matches `docker compose restart`.
   const notes = [
@@ -23,10 +24,10 @@ async function planRestart(context, target) {
       && `The workload has no replicas. Use ${isStopped(record) ? "Start" : "Scale"} to run it.`,
     (!keepFiles || plan.fields.length > 0) && "Files that the tasks wrote outside of volumes may be lost.",
   ];
-  return {
+  return withRisks({
     content: workloadPlan(plan, { action: "restart", notes }),
     verb: "Restart",
     request: { path: `${pathOf(target)}/restart`, body: { keepFiles }, revision },
     showResult: ({ workload }) => liveRollout(context, { workloads: [workload.record], reversible: false }),
-  };
+  }, risks, target.name);
 }

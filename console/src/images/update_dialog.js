@@ -2,6 +2,7 @@
 
 import { openChangeDialog } from "../changes/change_dialog.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
+import { withRisks } from "../changes/risks.js";
 import { liveRollout } from "../changes/rollout.js";
 import { readWorkload } from "../changes/workloads.js";
 import { h } from "../dom.js";
@@ -40,10 +41,10 @@ export function openTagUpdate(context, tag, onOutcome) {
  * @param {() => void} [onOutcome]
  */
 async function planUpdate(context, tag, onOutcome) {
-  /** @type {{plans: object[], digest: string, plannedRevisions: Record<string, string>}} */
-  const { plans, digest, plannedRevisions } = await callMethod(METHOD, { ...tag, dryRun: true });
+  /** @type {{plans: object[], digest: string, plannedRevisions: Record<string, string>, risks?: any[]}} */
+  const { plans, digest, plannedRevisions, risks } = await callMethod(METHOD, { ...tag, dryRun: true });
   if (!plans.length) return { content: h("p", {}, "The registry's current version is already deployed.") };
-  return {
+  return withRisks({
     content: [plans.map((plan) => workloadPlan(plan)), h("p", { class: "dim" }, NOTE)],
     verb: "Deploy",
     request: { path: `/v1/${METHOD}`, body: { ...tag, digest, plannedRevisions } },
@@ -55,5 +56,5 @@ async function planUpdate(context, tag, onOutcome) {
       const warning = releaseTooLarge && `Release ${release} is too large to store, so you cannot restore it later.`;
       return { element: [element, noticeList([warning], "warning")], end };
     },
-  };
+  }, risks, tag.namespace);
 }

@@ -1,4 +1,4 @@
-"""A copy of a Compose project from `examples/`, in which only the images' registry is changed."""
+"""A copy of a Compose project from `examples/`, with another registry, and with its optional ports published."""
 
 from __future__ import annotations
 
@@ -97,6 +97,8 @@ class Project:
         for name, keyword in (("compose.yaml", "image: "), ("Dockerfile", "FROM ")):
             if (path := self.directory / name).exists():
                 path.write_text(path.read_text().replace(keyword, f"{keyword}{self._testbed.images.registry}/"))
+        compose_file = self.directory / "compose.yaml"
+        compose_file.write_text(compose_file.read_text().replace('# ports: ["127.0.0.1:', 'ports: ["0.0.0.0:'))
         variables = dict.fromkeys(("PASSWORD", "ROOT_PASSWORD", "SECRET_KEY"), PASSWORD)
         variables |= {"DOMAIN": self.domain, "ALLOW_FROM": GATEWAY}
         (self.directory / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))

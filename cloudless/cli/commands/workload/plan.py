@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -31,6 +32,7 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
     is written. Only the first step is shown: a rolling update continues from there, and the scheduler may later choose
     other, equally suitable nodes. Exits with 0 if there are no changes and with 1 if there are changes.
     """
+    from cloudless.cli.interaction.risks import review_risks
     from cloudless.client.operations.workloads.apply import plan_workloads
 
     options = current()
@@ -42,6 +44,7 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
             options.namespace_source,
             new_defaults=new_defaults,
             read=options.read(),
+            review=partial(review_risks, client, (), dry_run=True),
         )
     if show_plans(planned):
         raise SystemExit(EXIT_HAS_CHANGES)

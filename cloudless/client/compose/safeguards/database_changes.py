@@ -13,31 +13,28 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
 from cloudless.client.compose.manifest_text import dump_manifests
+from cloudless.client.operations.workloads.risks import CHECK_TIMEOUT_S, read_risk
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CHECK_DATABASES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_image_layout
-from cloudless.core.backups.restores.data_upgrades import explain_unchecked
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
-from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.volumes.database_detection import DATA_MARKERS
 from cloudless.core.volumes.database_versions import read_tagged_major
 from cloudless.core.volumes.names import parse_name
-from cloudless.errors import CloudlessError, Conflict, Unavailable
+from cloudless.errors import Conflict, MethodNotAllowed
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import database_check_pb2 as pb
-
-CHECK_TIMEOUT_S = 60.0
 
 
 def find_database_risks(
     deployment: Deployment, *, is_built: bool = False, renewed: Collection[str] = ()
 ) -> list[DatabaseRisk]:
-    """Return no risk if the cluster cannot run the check.
+    """With `is_built`, only the services whose images were just built are checked.
 
-    With `is_built`, only the services whose images were just built are checked. `renewed` lists the services whose
-    anonymous volumes are discarded on purpose.
+    `renewed` lists the services whose anonymous volumes are discarded on purpose.
     """
     manifests = deployment.conversion.manifests
     built = {build.image for build in deployment.builds}
@@ -48,7 +45,7 @@ def find_database_risks(
     if not selected or not _may_have_data(deployment):
         return []
     request = _build_request(deployment, selected, unbuilt=() if is_built else built)
-    response = request_database_check(deployment.client, request, must_be_complete=upgrades.is_requested)
+    response = request_database_check(deployment.client, request)
     upgrades.convertible_volumes.update(risk.volume for risk in response.risks if risk.can_upgrade)
     risks = [risk for risk in response.risks if not (upgrades.is_requested and risk.can_upgrade)]
     for risk in risks:
@@ -56,33 +53,21 @@ def find_database_risks(
             raise Conflict(risk.problem, hint=risk.remedy)
     discarded = {manifests[service]["metadata"]["name"] for service in renewed if service in manifests}
     return [
-        DatabaseRisk(Risk(_parse_kind(risk.kind), risk.problem, risk.remedy), risk.volume)
+        DatabaseRisk(read_risk(risk), risk.volume)
         for risk in risks
         if (name := parse_name(risk.volume)) is None or name.workload not in discarded
     ]
 
 
-def request_database_check(
-    client: Client, request: pb.CheckDatabasesRequest, *, must_be_complete: bool = False
-) -> pb.CheckDatabasesResponse:
-    """Report the warnings of the check. The response has no risks if the cluster cannot run it."""
+def request_database_check(client: Client, request: pb.CheckDatabasesRequest) -> pb.CheckDatabasesResponse:
+    """Report the warnings of the check. The response has no risks if the cluster is too old for it."""
     try:
         response = client.call(CHECK_DATABASES, request, timeout_s=CHECK_TIMEOUT_S)
-    except Unavailable as error:
-        warning = f"cannot check whether the project's databases can still use their data: {error.message}"
-        response = pb.CheckDatabasesResponse(warnings=[warning])
-    except CloudlessError:  # The cluster is older, or the deployment itself will report the error.
+    except MethodNotAllowed:
         return pb.CheckDatabasesResponse()
-    if must_be_complete and response.warnings:
-        raise explain_unchecked(response.warnings[0])
     for warning in (*response.warnings, *response.notes):
         warn(warning)
     return response
-
-
-def _parse_kind(name: str) -> RiskKind:
-    """A newer coordinator may report a kind that this client does not have. It still needs a confirmation."""
-    return next((kind for kind in RiskKind if kind == name), RiskKind.DATABASE_VERSION)
 
 
 def _may_have_data(deployment: Deployment) -> bool:

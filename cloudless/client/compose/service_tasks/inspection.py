@@ -17,6 +17,7 @@ from cloudless.client.operations.tasks.queries import read_task_usage
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import get_service_name
+from cloudless.core.model.service import ALL_ADDRESSES
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.exec_pb2 import GetTaskImageResponse
 from cloudless.rpc.v1.objects_pb2 import EXECUTOR_KIND_PROCESS, PORT_PROTOCOL_UDP, Port
@@ -152,7 +153,8 @@ def _suggest_publishing(deployed: DeployedProject, workload: Workload, port: str
 def _find_public_address(workload: Workload, task: Task, port: Port) -> str:
     for service_port in workload.record.spec.service.ports:
         if service_port.name == port.name and service_port.published:
-            return f"{service_port.published_address or task.observed.host}:{service_port.published}"
+            is_bound = service_port.published_address not in ("", ALL_ADDRESSES)
+            return f"{service_port.published_address if is_bound else task.observed.host}:{service_port.published}"
     return f"{task.observed.host}:{port.host_port}" if port.host_port else ""
 
 

@@ -6,9 +6,11 @@ from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.client.operations.manifests.files import Manifests
 from cloudless.client.operations.manifests.namespace import apply_namespace, reject_duplicates_of_default
 from cloudless.client.operations.workloads.dry_run_warnings import warn_after_apply, warn_before_apply
+from cloudless.client.operations.workloads.risks import ReviewRisks, review_manifest
 from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, PLAN_WORKLOAD
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import UNVERIFIED_CLAIMS_ANNOTATION
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadRequest, PlannedWorkload, PlanWorkloadRequest
 
@@ -23,10 +25,11 @@ def apply_workloads(
     new_defaults: bool = False,
     if_revision: int = 0,
     request_id: str = "",
+    review: ReviewRisks | None = None,
 ) -> list[ApplyResult]:
     """Create or update the workloads of the manifests atomically. Warnings are reported before the change is made.
 
-    `namespace` applies to each manifest that does not specify a namespace.
+    `namespace` applies to each manifest that does not specify a namespace. Without `review`, any risk raises Conflict.
     """
     request = ApplyWorkloadRequest(
         options=WriteOptions(request_id=request_id, if_revision=if_revision),
@@ -36,8 +39,12 @@ def apply_workloads(
     )
     reported = set() if dry_run else warn_before_apply(client, request)
     with manifests.map_errors_to_files():
+        if review is not None and not dry_run and review_manifest(client, request.manifest, review):
+            request.accepted_risks.extend(RiskKind)
         results = list(client.call(APPLY_WORKLOAD, request).results)
     warn_after_apply(results, reported)
+    if review is not None and dry_run:
+        review_manifest(client, request.manifest, review)
     return results
 
 
@@ -49,12 +56,16 @@ def plan_workloads(
     *,
     new_defaults: bool = False,
     read: ReadOptions | None = None,
+    review: ReviewRisks | None = None,
 ) -> list[PlannedWorkload]:
     """Return the changes that `apply_workloads` would make. Raises the same errors."""
     text = _prepare_text(client, manifests, namespace, namespace_source)
     request = PlanWorkloadRequest(read=read, manifest=text, new_defaults=new_defaults)
     with manifests.map_errors_to_files():
-        return list(client.call(PLAN_WORKLOAD, request).workloads)
+        planned = list(client.call(PLAN_WORKLOAD, request).workloads)
+    if review is not None and any(workload.action != "unchanged" for workload in planned):
+        review_manifest(client, text, review)
+    return planned
 
 
 def _prepare_text(client: Client, manifests: Manifests, namespace: str, source: NamespaceSource) -> str:

@@ -28,11 +28,18 @@ def plan_update(client: Client, namespace: str, image: str) -> pb.UpdateImageRes
 
 
 def deploy_update(client: Client, namespace: str, image: str, plan: pb.UpdateImageResponse) -> pb.UpdateImageResponse:
-    """Deploy the planned digest, even if the tag has moved again. Raises Conflict if a workload has changed."""
+    """Deploy the planned digest, even if the tag has moved again. Raises Conflict if a workload has changed.
+
+    This accepts the risks of the plan, so review them first.
+    """
     request = pb.UpdateImageRequest(
-        namespace=namespace, image=image, digest=plan.digest, planned_revisions=plan.planned_revisions
+        namespace=namespace,
+        image=image,
+        digest=plan.digest,
+        planned_revisions=plan.planned_revisions,
+        accepted_risks=[risk.kind for risk in plan.risks],
     )
-    return client.call(UPDATE_IMAGE, request)
+    return client.call(UPDATE_IMAGE, request, timeout_s=max(client.timeout_s, REGISTRY_TIMEOUT_S))
 
 
 def set_image_notices(client: Client, destination: str, *, enabled: bool) -> None:

@@ -20,20 +20,23 @@ from cloudless.coordinator.identity.caller import is_viewer
 from cloudless.core.artifacts.image_layout import ImageLayout, parse_major_version
 from cloudless.core.compose.safeguards import service_history
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout
-from cloudless.core.compose.safeguards.database_changes import (
-    can_compare_versions,
-    find_database_risk,
-    infer_contents,
-    infer_image,
-)
+from cloudless.core.compose.safeguards.database_changes import find_database_risk, infer_contents, infer_image
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk, ServiceChange
 from cloudless.core.compose.safeguards.database_images import describe_system_change
-from cloudless.core.compose.safeguards.engine_versions import ENGINES
+from cloudless.core.compose.safeguards.unchecked_databases import (
+    build_unchecked_risk,
+    declares_version,
+    has_unknown_contents,
+    has_versioned_data,
+    is_conclusive,
+    may_open_data,
+    runs_checked_server,
+)
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
-from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.manifest import WorkloadManifest, redact_record
 from cloudless.core.model import ImagePullPolicy, WorkloadSpec
 from cloudless.core.registry_images.lookups import plan_lookups
-from cloudless.core.registry_images.selection import pin_pushed_images, pin_tags
+from cloudless.core.registry_images.selection import is_in_project, pin_pushed_images, pin_tags
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
@@ -43,6 +46,7 @@ from cloudless.rpc.v1.common_pb2 import ReadOptions
 CONCURRENT_SERVICES = 8
 LOCAL_TIMEOUT_S = 6.0
 REGISTRY_TIMEOUT_S = 8.0
+_FAILED_QUERY = "the query of its node failed"
 
 
 class DatabaseCheckHandler:
@@ -68,82 +72,95 @@ class DatabaseCheckHandler:
 
 
 class DatabaseCheck:
+    """With `is_pinned`, the manifests already have the digests that would be deployed."""
+
     def __init__(
         self,
         context: HandlerContext,
         manifests: Sequence[WorkloadManifest],
         request: pb.CheckDatabasesRequest,
         view: View | None = None,
+        *,
+        is_pinned: bool = False,
     ) -> None:
         self._context = context
         self._view = view or context.access.view
         self._manifests = manifests
         self._request = request
+        self._is_pinned = is_pinned
         self._pull = request.pull or "policy"
         self._client_images = {*request.local_images, *request.unbuilt_images}
         self._resolved: dict[str, WorkloadSpec] = {}
         """The specs with the registry digests whose layouts were read."""
+        self._lookup_errors: dict[str, str] = {}
         self._unchecked: set[str] = set()
-        """The services with PostgreSQL data whose image has not been compared with that data yet."""
+        """The workloads with a database whose image may change, and has not been compared with the data yet."""
         self._unsearched: set[str] = set()
-        """The services for which the query of a node has failed or timed out."""
+        """The workloads for which the query of a node has failed or timed out."""
         self.notes: list[str] = []
 
-    async def run(self, timeout_s: float, warn: Callable[[str], None]) -> list[DatabaseRisk]:
+    async def run(self, timeout_s: float, warn: Callable[[str], None] = lambda _: None) -> list[DatabaseRisk]:
         slots = asyncio.Semaphore(CONCURRENT_SERVICES)
 
         async def check(manifest: WorkloadManifest) -> DatabaseRisk | None:
             try:
+                change = self._describe_change(pinned := self._pin_image(manifest))
+                if self._is_unchanged(pinned, change):
+                    return None
+                if self._has_known_database(change):
+                    self._mark_unchecked(pinned, change)
                 async with asyncio.timeout(timeout_s), slots:
-                    return await self._check_service(self._pin_image(manifest))
-            except TimeoutError:
-                self._unsearched.add(_get_service_name(manifest))
-                return None
-            except CloudlessError:  # The deployment itself reports the error.
-                return None
+                    risk = await self._check_service(pinned, change)
+            except (TimeoutError, CloudlessError):
+                self._unsearched.add(manifest.name)
+                risk = None
+            return risk or self._report_missing_facts(manifest, warn)
 
         names = self._request.workloads
         selected = [item for item in self._manifests if item.spec.image and (not names or item.name in names)]
-        results = await asyncio.gather(*map(check, selected))
-        for service in sorted(self._unchecked):
-            warn(
-                f"cannot compare the image of service {service} with its PostgreSQL data, because the version of "
-                "an image or of the data could not be determined; make sure that the major version and the C "
-                "library stay the same"
-            )
-        for service in sorted(self._unsearched - self._unchecked):
-            warn(f"cannot check whether service {service} can still use its data, because the query of its node failed")
-        return list(filter(None, results))
+        return list(filter(None, await asyncio.gather(*map(check, selected))))
+
+    def _report_missing_facts(self, manifest: WorkloadManifest, warn: Callable[[str], None]) -> DatabaseRisk | None:
+        service, has_failed = _get_service_name(manifest), manifest.name in self._unsearched
+        if manifest.name in self._unchecked:
+            reason = _FAILED_QUERY if has_failed else "the version of an image or of the data could not be determined"
+            return build_unchecked_risk(service, manifest.spec.image, self._lookup_errors.get(manifest.name, reason))
+        if has_failed:
+            warn(f"cannot check whether service {service} can still use its data, because {_FAILED_QUERY}")
+        return None
 
     def _pin_image(self, manifest: WorkloadManifest) -> WorkloadManifest:
         manifest = replace(manifest, spec=replace(manifest.spec, pre_deploy=()))
+        if self._is_pinned:
+            return manifest
         manifest = replace(manifest, spec=pin_pushed_images(self._view, manifest))
         return replace(manifest, spec=pin_tags(self._view, manifest))
 
-    async def _check_service(self, manifest: WorkloadManifest) -> DatabaseRisk | None:
-        change = self._describe_change(manifest)
-        before = change.before
-        has_new_mounts = before is not None and not service_history.has_same_mounts(before, change.after)
-        if not has_new_mounts and self._keeps_program(manifest, change):
-            return None
-        if change.has_new_image and service_history.has_reported_postgresql(
-            self._view, manifest.namespace, change.after
-        ):
-            self._mark_unchecked(change)
+    def _has_known_database(self, change: ServiceChange) -> bool:
+        """Return whether the cluster state alone shows that the service may have a database."""
+        if service_history.has_reported_database(self._view, change.namespace, change.after):
+            return may_open_data(change)
+        return change.before is not None and runs_checked_server(change.before) and may_open_data(change)
+
+    async def _check_service(self, manifest: WorkloadManifest, change: ServiceChange) -> DatabaseRisk | None:
+        before, has_new_mounts = change.before, _has_new_mounts(change)
         facts = DatabaseFacts(self._context, manifest, before)
         contents = await facts.read_contents(self._request.folders_without_database, with_sqlite=has_new_mounts)
         if facts.search.has_failed:
-            self._unsearched.add(change.service)
+            self._unsearched.add(manifest.name)
         if before is not None and any(contents.get(storage) != [] for storage in before.list_storages()):
             before = replace(before, image=await facts.read_layout(before.spec, LOCAL_TIMEOUT_S))
         change = replace(change, before=before, contents=contents)
-        has_version = any(database.version for databases in contents.values() for database in databases)
-        has_engine = any(database.kind in ENGINES for databases in contents.values() for database in databases)
-        if has_version or infer_contents(change):
-            self._mark_unchecked(change)
-        elif not has_engine and not (has_new_mounts and any(contents.values())):
-            return None
-        return await self._check_new_version(manifest, change, facts)
+        if has_versioned_data(change) or infer_contents(change):
+            self._mark_unchecked(manifest, change)
+        elif not has_unknown_contents(change):
+            self._unchecked.discard(manifest.name)
+        elif before is not None and declares_version(before):
+            self._mark_unchecked(manifest, change)
+        needs_image = has_versioned_data(change) or (has_new_mounts and any(contents.values()))
+        if needs_image or infer_contents(change) or manifest.name in self._unchecked:
+            return await self._check_new_version(manifest, change, facts)
+        return None
 
     async def _check_new_version(
         self, manifest: WorkloadManifest, change: ServiceChange, facts: DatabaseFacts
@@ -154,10 +171,11 @@ class DatabaseCheck:
             image = infer_image(change.before, manifest.spec.image)
         after = replace(change.after, image=image, spec=self._resolved.get(manifest.name, manifest.spec))
         shared = service_history.list_shared_storages(self._view, manifest, self._manifests)
-        is_pulled = change.before is not None and not service_history.has_same_image(change.before.spec, after.spec)
         change = replace(change, after=after, shared=shared, writer=writer)
-        if can_compare_versions(replace(change, has_new_image=change.has_new_image or is_pulled)):
-            self._unchecked.discard(change.service)
+        is_pulled = change.before is not None and not service_history.has_same_image(change.before.spec, after.spec)
+        may_change = change.has_new_image or is_pulled or manifest.name not in self._resolved
+        if not may_change or is_conclusive(replace(change, has_new_image=True)):
+            self._unchecked.discard(manifest.name)
         risk = find_database_risk(change)
         if risk is None and (note := describe_system_change(change)):
             self.notes.append(note)
@@ -173,12 +191,15 @@ class DatabaseCheck:
             return replace(before, spec=record.spec)
         return ServiceLayout(record.name, record.spec, await facts.read_layout(record.spec, LOCAL_TIMEOUT_S))
 
-    def _mark_unchecked(self, change: ServiceChange) -> None:
-        if change.after.spec.image not in self._request.unbuilt_images:  # It is checked after the build.
-            self._unchecked.add(change.service)
+    def _mark_unchecked(self, manifest: WorkloadManifest, change: ServiceChange) -> None:
+        is_checked_later = manifest.spec.image in self._request.unbuilt_images
+        if not is_checked_later and (change.has_new_image or self._may_pull(manifest)):
+            self._unchecked.add(manifest.name)
 
     def _describe_change(self, manifest: WorkloadManifest) -> ServiceChange:
         previous = service_history.find_previous_version(self._view, manifest)
+        if previous is not None and is_viewer():  # The result would otherwise confirm a guessed value of a variable.
+            previous = redact_record(previous)
         has_same_image = previous is not None and service_history.has_same_image(previous.spec, manifest.spec)
         return ServiceChange(
             service=_get_service_name(manifest),
@@ -188,15 +209,19 @@ class DatabaseCheck:
             contents={},
             has_new_image=not has_same_image or manifest.spec.image in self._client_images,
             is_running=previous is not None and service_history.is_running(self._view, previous),
+            is_compose=is_in_project(manifest),
         )
 
-    def _keeps_program(self, manifest: WorkloadManifest, change: ServiceChange) -> bool:
-        """Return whether a deployed service certainly keeps its image, command and data directory."""
-        deployed = self._view.workloads.get((manifest.namespace, manifest.name))
-        if deployed is None or change.has_new_image:
+    def _is_unchanged(self, manifest: WorkloadManifest, change: ServiceChange) -> bool:
+        """Return whether a deployed service certainly keeps its image, command, mounts and data directory."""
+        is_deployed = (manifest.namespace, manifest.name) in self._view.workloads
+        if not is_deployed or change.before is None or change.has_new_image or _has_new_mounts(change):
             return False
-        lookups = plan_lookups(self._view, [manifest], self._pull, self._context.access.clock.wall_ms())
-        return not lookups and service_history.has_same_start(deployed.record.spec, manifest.spec)
+        return not self._may_pull(manifest) and service_history.has_same_start(change.before.spec, manifest.spec)
+
+    def _may_pull(self, manifest: WorkloadManifest) -> bool:
+        now_ms = self._context.access.clock.wall_ms()
+        return not self._is_pinned and bool(plan_lookups(self._view, [manifest], self._pull, now_ms))
 
     async def _read_new_layout(self, manifest: WorkloadManifest, facts: DatabaseFacts) -> ImageLayout | None:
         image = manifest.spec.image
@@ -207,13 +232,19 @@ class DatabaseCheck:
             return replace(layout, pg_major=parse_major_version(layout.pg_major))
         if is_viewer() or self._pull == "never" or manifest.spec.image_pull_policy is ImagePullPolicy.NEVER:
             return await facts.read_layout(manifest.spec, LOCAL_TIMEOUT_S)
-        if manifest.spec.image_digest:  # The resolver would look up a pending image in a registry.
+        # The resolver would look up a pending image in a registry, or replace the selected digest.
+        if manifest.spec.image_digest or (self._is_pinned and manifest.spec.registry_digest):
             return await facts.read_layout(manifest.spec, REGISTRY_TIMEOUT_S, may_pull=True)
         resolutions = await self._context.image_resolver.resolve([manifest], self._pull, REGISTRY_TIMEOUT_S)
-        if any(resolution.error for resolution in resolutions):
+        if error := next((resolution.error for resolution in resolutions if resolution.error), ""):
+            self._lookup_errors[manifest.name] = f"its lookup failed ({error})"
             return None
         spec = self._resolved[manifest.name] = with_resolved(manifest, resolutions).spec
         return await facts.read_layout(spec, REGISTRY_TIMEOUT_S, may_pull=True)
+
+
+def _has_new_mounts(change: ServiceChange) -> bool:
+    return change.before is not None and not service_history.has_same_mounts(change.before, change.after)
 
 
 def _get_service_name(manifest: WorkloadManifest) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -16,9 +17,11 @@ from cloudless.coordinator.api.releases.images import LOOKUP_SHARE
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import admit_updates, check_updates
+from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks, to_messages
 from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core import keys
+from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.monitoring.notifications.destinations import get_destination
@@ -30,7 +33,7 @@ from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error, normalize_image
 from cloudless.core.tasks.registry_digests import DIGEST, read_digests
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, UserError
 from cloudless.rpc.v1 import image_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
@@ -44,6 +47,7 @@ class ImageUpdateHandlers:
         self._access = context.access
         self._planner = context.planner
         self._resolver = context.image_resolver
+        self._risks = RiskCheck(context)
         self.checker = TagChecker(context.access, self._resolver.nodes)
 
     async def ListDeployedImages(
@@ -60,7 +64,12 @@ class ImageUpdateHandlers:
         namespace, image = request.namespace or "default", normalize_image(request.image)
         if request.dry_run:
             return await self._dry_run(namespace, image, context)
-        decide = partial(self._decide_update, namespace, image, request)
+        updates: Sequence[SpecChange] = ()
+        with suppress(UserError):  # The write reports the error, unless it is the retry of a committed request.
+            view = await self._access.read_view(ReadOptions(), context)
+            updates = plan_tag_update(view, namespace, image, request.digest, self._access.clock.wall_ms())
+        risks = await self._risks.check_records((update.record for update in updates), request.accepted_risks)
+        decide = partial(self._decide_update, namespace, image, request, risks)
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         header = self._access.header(written.revision)
         return pb.UpdateImageResponse(header=header, digest=request.digest, **written.answer)
@@ -80,8 +89,13 @@ class ImageUpdateHandlers:
         plans = await self._plan_tasks(view, namespace, updates)
         for plan, texts in zip(plans, warnings, strict=True):
             plan.warnings[:] = list(dict.fromkeys((*texts, *plan.warnings)))
+        risks = await self._risks.check_records((update.record for update in updates), timeout_s=deadline_s(context))
         return pb.UpdateImageResponse(
-            header=self._access.header(), digest=resolution.digest, plans=plans, planned_revisions=revisions
+            header=self._access.header(),
+            digest=resolution.digest,
+            plans=plans,
+            planned_revisions=revisions,
+            risks=to_messages(risks),
         )
 
     async def _resolve(self, namespace: str, image: str, context: Any) -> Resolution:
@@ -104,7 +118,9 @@ class ImageUpdateHandlers:
             view, tasks, current_actor(), lambda snapshot: plan_manifests(snapshot, changes, now_ms)
         )
 
-    def _decide_update(self, namespace: str, image: str, request: pb.UpdateImageRequest, view: View) -> WriteDecision:
+    def _decide_update(
+        self, namespace: str, image: str, request: pb.UpdateImageRequest, risks: Sequence[Risk], view: View
+    ) -> WriteDecision:
         updates = plan_tag_update(view, namespace, image, request.digest, self._access.clock.wall_ms())
         if request.planned_revisions and dict(request.planned_revisions) != _map_revisions(view, updates):
             raise Conflict(f"the workloads that use image {image} have changed since the plan; review the update again")
@@ -116,6 +132,7 @@ class ImageUpdateHandlers:
             self._access.event("WorkloadApplied", f"workload/{namespace}/{name}", message) for name in generations
         ]
         change = admit_updates(view, updates, events, message)
+        reject_risks(risks)
         projects = [namespace] if any(is_compose_service(update.record) for update in updates) else []
         pulled = {image: request.digest}
         change, release = add_releases(self._access, view, change, projects, updates, is_up=False, pulled=pulled)

@@ -21,7 +21,6 @@ from cloudless.core.compose.releases.services import is_stopped, list_services
 from cloudless.core.compose.releases.stop_and_start import plan_service_start, plan_service_stop, predict_start
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.network.external_access.route_edits import list_route_warnings
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import PutRecord
 from cloudless.core.state import View, Workload
@@ -65,8 +64,6 @@ class EditPlan:
             for service in list_services(self._view, self._record.namespace).values():
                 if not is_stopped(service) and any(item.workload == self._record.name for item in service.spec.after):
                     yield f"service {service.name} depends on {self._record.name}, and may fail while it is stopped"
-        if self._edit.route:
-            yield from list_route_warnings(self._edited.spec, self._edit.route)
         if self._source:
             yield from self._source.list_warnings(self._view)
 

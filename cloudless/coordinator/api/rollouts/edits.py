@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -13,9 +14,10 @@ from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.rollouts.edit_plan import EditPlan
 from cloudless.coordinator.api.rollouts.edit_requests import parse_edit
 from cloudless.coordinator.api.rollouts.handlers import plan_image_update
-from cloudless.coordinator.api.state_access import check_revision, serialize_request
+from cloudless.coordinator.api.state_access import WriteDecision, check_revision, deadline_s, serialize_request
 from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
-from cloudless.coordinator.api.workload_admission import check_updates
+from cloudless.coordinator.api.workload_admission import authorize_updates, check_updates
+from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks, to_messages
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
@@ -32,7 +34,7 @@ from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, UserError
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.workload_pb2 import (
@@ -40,6 +42,7 @@ from cloudless.rpc.v1.workload_pb2 import (
     ROLLOUT_ACTION_UNDO,
     PlannedWorkload,
     UpdateRolloutRequest,
+    WorkloadRisk,
 )
 
 
@@ -48,6 +51,7 @@ class EditHandlers:
         self._access = context.access
         self._planner = context.planner
         self._resolver = context.image_resolver
+        self._risks = RiskCheck(context)
         self._queue = FairQueue("Compose editing")
 
     async def EditWorkload(self, request: pb.EditWorkloadRequest, context: Any) -> pb.EditWorkloadResponse:
@@ -68,10 +72,24 @@ class EditHandlers:
 
         if request.dry_run:
             view = await self._access.read_view(ReadOptions(), context)
-            return await self._describe(view, build_plan(view), updates_source=source is not None)
-        written = await self._access.write(
-            request.options, serialize_request(request), lambda view: build_plan(view).decide(), context
-        )
+            plan = build_plan(view)
+            response = await self._describe(view, plan, updates_source=source is not None)
+            response.risks.extend(await self._describe_risks(plan.predict_updates(), context))
+            return response
+        updates: Sequence[SpecChange] = ()
+        with suppress(UserError):  # The write reports the error, unless it is the retry of a committed request.
+            view = await self._access.read_view(ReadOptions(), context)
+            predicted = build_plan(view).predict_updates()
+            authorize_updates(view, predicted)
+            updates = predicted
+        risks = await self._risks.check_records((update.record for update in updates), request.accepted_risks)
+
+        def decide(view: View) -> WriteDecision:
+            decision = build_plan(view).decide()
+            reject_risks(risks)
+            return decision
+
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.EditWorkloadResponse(header=self._access.header(written.revision), **written.answer)
 
     async def PlanRollout(self, request: pb.PlanRolloutRequest, context: Any) -> pb.PlanRolloutResponse:
@@ -80,8 +98,11 @@ class EditHandlers:
         existing = _get_changeable(view, request.namespace, request.name)
         record, now_ms = existing.record, self._access.clock.wall_ms()
         update: SpecChange | None
+        risks: list[WorkloadRisk] = []
         if request.action == ROLLOUT_ACTION_RESTART:
-            update = plan_image_update(view, record, UpdateRolloutRequest(action=request.action), {}, now_ms)
+            as_console = UpdateRolloutRequest(action=request.action, keep_files=is_compose_service(record))
+            update = plan_image_update(view, record, as_console, {}, now_ms)
+            risks = await self._describe_risks([update] if update else [], context)
             update = update or restart(view, record, now_ms, renew_secrets(view, record))
         elif (update := undo(view, record, request.to_generation, now_ms)) is not None:
             require_versions_exist(view, update.record)
@@ -92,7 +113,12 @@ class EditHandlers:
             plan=(await self._dry_run(view, existing, [update] if update else [], warnings))[0],
             revision=existing.mod_revision,
             task_generation=(update.record if update is not None else record).task_generation,
+            risks=risks,
         )
+
+    async def _describe_risks(self, updates: Sequence[SpecChange], context: Any) -> list[WorkloadRisk]:
+        records = (update.record for update in updates)
+        return to_messages(await self._risks.check_records(records, timeout_s=deadline_s(context)))
 
     async def _resolve_image(self, request: pb.EditWorkloadRequest, context: Any) -> str:
         existing = self._access.view.workloads.get((request.namespace or "default", request.name))

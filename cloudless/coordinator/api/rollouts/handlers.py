@@ -20,11 +20,13 @@ from cloudless.coordinator.api.state_access import (
 from cloudless.coordinator.api.volumes.data_loss_warnings import find_replacement_warnings
 from cloudless.coordinator.api.workload_admission import authorize_change, build_rollout_write
 from cloudless.coordinator.api.workload_cache import to_workload
+from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks
 from cloudless.coordinator.api.workloads import find_workload, render_manifest
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
 from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import describe_pins, require_pushed
+from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
@@ -63,8 +65,13 @@ class RolloutHandlers:
     """Handle the GetRollout, UpdateRollout and ListRevisions RPCs."""
 
     def __init__(
-        self, access: StateAccess, make_plan: MakePlan = plan_inline, resolver: ImageResolver | None = None
+        self,
+        access: StateAccess,
+        make_plan: MakePlan = plan_inline,
+        resolver: ImageResolver | None = None,
+        risks: RiskCheck | None = None,
     ) -> None:
+        self._risks = risks
         self._resolver = resolver
         self._access = access
         self._make_plan = make_plan
@@ -98,6 +105,7 @@ class RolloutHandlers:
         warnings: list[str] = []
         restarting = request.action == pb.ROLLOUT_ACTION_RESTART
         local_digests, image_warnings = await self._resolve_images(request, context) if restarting else ({}, [])
+        risks = await self._find_risks(request, local_digests)
 
         def decide(view: View) -> WriteDecision:
             existing = find_workload(view, request.namespace, request.name)
@@ -109,6 +117,7 @@ class RolloutHandlers:
             if changed is None:
                 return WriteDecision(None, {})
             authorize_change(view, existing.record, changed.record)
+            reject_risks(risks)
             if request.action == pb.ROLLOUT_ACTION_UNDO:
                 require_versions_exist(view, changed.record)
                 require_pushed(view, changed.record)
@@ -146,6 +155,15 @@ class RolloutHandlers:
         if existing is None:
             return {}, []
         return await resolve_for_restart(self._resolver, existing.record, context, is_resolved=request.images_resolved)
+
+    async def _find_risks(self, request: pb.UpdateRolloutRequest, local_digests: Digests) -> list[Risk]:
+        """The callers that set `keep_files`, which are `compose restart` and the console, review the risks first."""
+        view = self._access.view
+        existing = view.workloads.get((request.namespace or "default", request.name))
+        if self._risks is None or existing is None or request.keep_files:
+            return []
+        update = plan_image_update(view, existing.record, request, local_digests, self._access.clock.wall_ms())
+        return await self._risks.check_records([update.record], request.accepted_risks) if update else []
 
     def _get_action(self, request: pb.UpdateRolloutRequest) -> Callable[[View, WorkloadRecord], SpecChange | None]:
         match request.action:

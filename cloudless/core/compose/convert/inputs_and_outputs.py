@@ -25,11 +25,15 @@ class PathKind(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeployedService:
-    """The placement of a deployed service: the node that it is pinned to, its placement group and its tasks' nodes."""
+    """The placement of a deployed service: the node that it is pinned to, its placement group and its tasks' nodes.
+
+    `shared_drives` has the mount paths of the network drives that stay shared unless the file sets `shared`.
+    """
 
     pinned_node: str = ""
     group: str = ""
     nodes: tuple[str, ...] = ()
+    shared_drives: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -215,7 +219,8 @@ class Conversion:
 
     `manifests` maps each service to its manifest as plain data. Do not use the manifests or prerequisites if any
     setting was rejected. `placement_reasons` explains for each service what determines its node.
-    `warns_about_copies` means that a warning replaces the note about copied paths.
+    `warns_about_copies` means that a warning replaces the note about copied paths. `opens_declared_ports` means that
+    the nodes have no firewall rules, so every declared port is open on a random host port.
     """
 
     namespace: str
@@ -224,6 +229,7 @@ class Conversion:
     results: tuple[SettingResult, ...]
     warnings: tuple[str, ...] = ()
     warns_about_copies: bool = False
+    opens_declared_ports: bool = False
     groups: tuple[ServiceGroup, ...] = ()
     placement_reasons: Mapping[str, str] = field(default_factory=dict)
 

@@ -10,6 +10,7 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.quantities import is_number
 from cloudless.core.manifest.ports import PORTS_MAX
+from cloudless.core.model.service import ALL_ADDRESSES
 
 WILDCARD_ADDRESSES = (None, "", "0.0.0.0", "::")
 _HOST_IP_UNSUPPORTED = (
@@ -82,6 +83,8 @@ def convert_port(draft: ManifestDraft, port: ComposeSetting, facts: DeploymentFa
     number, host_ip = facts.remapped_ports.get(int(published), int(published)), port["host_ip"]
     address = "" if host_ip.value in WILDCARD_ADDRESSES else host_ip.value
     use_host_port = not facts.can_publish_ports or (port.value.get("mode") == "host" and not address)
+    if host_ip.value and not address and (number or not facts.can_publish_ports):
+        entry.setdefault("publishAddress", ALL_ADDRESSES)
     if not number:
         return port.mark_different(
             "the port is only reachable inside the cluster; to publish it, specify a host port such as 8000:80", field
@@ -110,7 +113,7 @@ def _convert_duplicate_port(entry: dict[str, Any], port: ComposeSetting, number:
     A container port can have one cluster-wide published port and one host port on the task's node.
     """
     first = entry.get("publish") or entry["hostPort"]
-    if number in (first, entry.get("hostPort")) and entry.get("publishAddress", address) == address:
+    if number in (first, entry.get("hostPort")) and entry.get("publishAddress") in (None, ALL_ADDRESSES, address):
         port.accept(f"is part of spec.{field}", field)
     elif address or entry.get("hostPort"):
         hint = (

@@ -32,6 +32,7 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.minor_differences import report_minor_differences
 from cloudless.core.compose.convert.mounts import MountConverter, convert_volumes_from
 from cloudless.core.compose.convert.network import convert_network, convert_networks
+from cloudless.core.compose.convert.network_drives import reject_second_database_servers
 from cloudless.core.compose.convert.network_features.route_options import convert_route_options, omit_route_options
 from cloudless.core.compose.convert.network_features.routed_ports import declare_routed_ports
 from cloudless.core.compose.convert.placement import convert_placement
@@ -125,6 +126,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         adapt_to_preview(manifests, facts.preview, report)
     allow_privileged_owners(manifests.values())
     routers.mark_unused(list(drafts.values()))
+    reject_second_database_servers(drafts.values())
     mounts.mark_unused()
     _convert_top_level_keys(root, drafts, facts, prerequisites, has_routes=routers.has_routes)
     results = report.close()
@@ -144,6 +146,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         results=results,
         warnings=warnings,
         warns_about_copies=bool(new_volume_paths),
+        opens_declared_ports=not facts.can_publish_ports,
         groups=tuple(groups),
         placement_reasons=reasons,
     )

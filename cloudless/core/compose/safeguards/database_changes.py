@@ -1,4 +1,4 @@
-"""Detect that a database would reject its data or start without it. Unknown facts never cause a risk."""
+"""Detect that a database would reject its data or start without it. See `unchecked_databases` for unknown facts."""
 
 from __future__ import annotations
 

@@ -54,6 +54,7 @@ class ServiceChange:
     contents: Contents
     has_new_image: bool = False
     is_running: bool = False
+    is_compose: bool = True
     shared: Collection[Storage] = ()
     writer: ServiceLayout | None = None
 

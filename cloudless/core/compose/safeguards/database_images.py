@@ -120,6 +120,8 @@ def _plan_upgrade(
 ) -> tuple[DataUpgrade | None, str]:
     """Return the upgrade if it is possible, and the user's next step."""
     after, storage = change.after, database.location.storage
+    if not change.is_compose:
+        return None, f"convert the data as described in {UPGRADE_GUIDE}"
     if float(database.version) > float(after.pg_major):
         return None, "run `cloudless rollback` if you want to undo an upgrade"
     if storage.kind is not StorageKind.VOLUME or after.spec.replicas > 1:

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 
 from cloudless.core.backups.restores.major_versions import is_loaded_from_dump
 from cloudless.core.compose.safeguards.data_locations import ServiceLayout, Storage
+from cloudless.core.compose.safeguards.unchecked_databases import CHECKED_KINDS
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ReleaseStatus, ReleaseSummary, RestorePhase, TaskState, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import is_rollout_complete
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release
-from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.volume_lookup import find_volume
 
 
@@ -64,11 +64,11 @@ def is_running(view: View, record: WorkloadRecord) -> bool:
     return any(report.ready and not report.crash_history for report in reports)
 
 
-def has_reported_postgresql(view: View, namespace: str, layout: ServiceLayout) -> bool:
-    """Return whether a node, which may now be offline, has found PostgreSQL data in one of the service's volumes."""
+def has_reported_database(view: View, namespace: str, layout: ServiceLayout) -> bool:
+    """Return whether a node, which may now be offline, has found data with a version in a volume of the service."""
     names = {storage.name for storage in layout.list_storages()}
     volumes = (volume for node in view.nodes.values() if node.info for volume in node.info.volumes)
-    databases = (volume for volume in volumes if volume.database == POSTGRESQL)
+    databases = (volume for volume in volumes if volume.database in CHECKED_KINDS)
     return any(volume.namespace == namespace and volume.name in names for volume in databases)
 
 

@@ -20,6 +20,7 @@ from cloudless.core.manifest.fields.value_types import (
     TextList,
 )
 from cloudless.core.model import ExecutorKind, ForwardAuth, PortProtocol, Route, RouteProtocol, RouteTls, WorkloadSpec
+from cloudless.core.model.service import ALL_ADDRESSES
 from cloudless.core.text.urls import ANY_HOST, URL_LENGTH_MAX
 
 _SERVICE_GATE = (Since("0.3", feature=""),)
@@ -59,8 +60,9 @@ SERVICE_PORT_FIELDS = (
         "publishAddress",
         "published_address",
         Custom(ports.read_address, TEXT),
-        "Publishes the port only on this address, such as `127.0.0.1`.",
-        since=_SERVICE_GATE,
+        "Publishes the port only on this address, such as `127.0.0.1`. `0.0.0.0` states that `publish` or `hostPort` "
+        "is [meant to be open](safeguards.md#open-ports-and-second-domains) to all clients.",
+        since=(Since("0.3", when=lambda port, _: port.published_address not in ("", ALL_ADDRESSES), feature=""),),
         reported_as="ports[].publishAddress",
         label="IPv4 address",
         default_label="all addresses",

@@ -234,6 +234,10 @@ _ROUTES = (
     ProblemKind("route-port-closed", CRITICAL,
         "A running task does not listen on a routed port or a published TCP port. This is a warning for a published "
         "port that has never been open, if the workload serves another port."),
+    ProblemKind("database-public", WARNING,
+        "The port of a database is open to everyone, and its address does not state that this is intended."),
+    ProblemKind("restriction-bypassed", WARNING,
+        "A port without an address bypasses the `basicAuth`, `forwardAuth` or `allowFrom` of a route."),
     ProblemKind("route-slow", WARNING,
         "For five minutes, the 95th percentile of a route's response times has been above both one second and three "
         "times its usual value. The reason names the bottleneck."),

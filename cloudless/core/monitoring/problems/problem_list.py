@@ -28,6 +28,7 @@ from cloudless.core.monitoring.problems.image_problems import find_mixed_version
 from cloudless.core.monitoring.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.monitoring.problems.node_problems import blocks_tasks, find_node_problems
 from cloudless.core.monitoring.problems.notification_problems import find_notification_problems
+from cloudless.core.monitoring.problems.open_port_problems import find_open_port_problems
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.monitoring.problems.restore_problems import find_restore_problems
@@ -170,6 +171,7 @@ def list_problems(
         *guard.run(list_self_reported, observed, [*nodes, *coordinators], restricted=restricted),
         *guard.run(find_tunnel_problems, view),
         *guard.run(find_closed_port_problems, view, may_see),
+        *guard.run(find_open_port_problems, view, may_see),
         *guard.run(find_authority_problems, view, now_ms),
         *(() if restricted else guard.run(find_expiring_credentials, view, now_ms)),
         *guard.run(find_stuck_drains, view, now_ms, may_see),

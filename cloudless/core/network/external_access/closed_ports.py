@@ -48,7 +48,7 @@ def list_closed_published_ports(record: WorkloadRecord, nodes: Sequence[NetworkN
         if entry.published and entry.published_address != LOCALHOST and entry.name in unrouted:
             key = f"{entry.published}/{unrouted[entry.name].protocol.value}"
             for closed in _group_by_command(record, key, nodes):
-                yield replace(closed, address=entry.published_address)
+                yield replace(closed, address=entry.bound_address)
 
 
 def list_closed_host_ports(

@@ -6,6 +6,7 @@ Features that the manifest does not use are not reported.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from cloudless.core import feature_gates
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
@@ -16,6 +17,7 @@ from cloudless.core.network.external_access.node_network_status import (
     list_firewall_hints,
     summarize_faults,
 )
+from cloudless.core.network.external_access.route_bypasses import name_restriction
 from cloudless.core.network.external_access.route_checks import (
     Verdict,
     check_agent_versions,
@@ -73,7 +75,8 @@ def _list_unnumbered_ports(spec: WorkloadSpec) -> Iterator[str]:
     unaddressed = ServiceSpec(
         drain_timeout_s=service.drain_timeout_s, traffic_before_ready=service.traffic_before_ready
     )
-    for name in names if service != unaddressed else ():
+    numbered = tuple(service_port for service_port in service.ports if service_port.port or service_port.published)
+    for name in names if replace(service, ports=numbered) != unaddressed else ():
         if aliases_lead_nowhere or name not in used:
             yield (
                 f"spec.ports: port {name} has no port number, so clients cannot reach it through the workload's DNS "
@@ -118,22 +121,13 @@ def _list_certificate_problems(spec: WorkloadSpec, certificates: Mapping[str, Ce
 
 
 def _list_access_warnings(record: WorkloadRecord) -> Iterator[str]:
-    """Yield a warning for each way in which the restrictions of a route can be bypassed."""
-    spec = record.spec
-    opened = [port.name for port in spec.ports if port.host_port] + [port.name for port, _ in list_published(spec)]
-    for index, route in enumerate(spec.service.routes):
+    for index, route in enumerate(record.spec.service.routes):
         if not route.is_private:
             continue
-        field = "basicAuth" if route.basic_auth else "forwardAuth" if route.forward_auth else "allowFrom"
-        path = f"spec.ingress[{index}].{field}"
+        path = f"spec.ingress[{index}].{name_restriction(route)}"
         if route.basic_auth and (route.allow_http or route.tls is RouteTls.NONE):
             yield f"{path}: passwords are sent unencrypted over plain HTTP"
-        if route.port in opened:
-            yield (
-                f"{path}: clients can bypass authentication because port {route.port} is also exposed as "
-                "a published port or a host port"
-            )
-        elif route.port and not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK):
+        if route.port and not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK):
             yield (
                 f"{path}: port {route.port} is also reachable without authentication; apply the manifest with "
                 "--new-defaults to make the port private"

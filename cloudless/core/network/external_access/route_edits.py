@@ -9,7 +9,10 @@ from enum import Enum
 from typing import Any
 
 from cloudless.core.model import ExecutorKind, PortProtocol, Probe, Route, RouteProtocol, RouteTls, WorkloadSpec
+from cloudless.core.network.external_access.route_bypasses import is_subpath
 from cloudless.errors import Conflict
+
+_ADDRESS_KEYS = ("host", "hosts", "path", "paths", "port", "tls")
 
 
 class RouteAction(Enum):
@@ -65,6 +68,7 @@ def edit_ingress(entries: Sequence[Any], spec: WorkloadSpec, edit: RouteEdit) ->
             result.append({**selected, "port": _refer_to(spec, port)})
     if edit.action is RouteAction.ADD:
         result.append(_build_entry(spec, edit, port) | _find_common_options(entries, routes))
+        result += _copy_private_paths(entries, spec, edit, port)
     return result
 
 
@@ -76,13 +80,6 @@ def follow_routed_ports(spec: WorkloadSpec, routes: Sequence[Route]) -> Probe | 
     if probe.prefers_image and probe.port == probe.required_ports[0]:  # `add_routed_defaults` created the probe.
         return replace(probe, port=ports[0], required_ports=ports) if ports else None
     return replace(probe, required_ports=ports)
-
-
-def list_route_warnings(spec: WorkloadSpec, edit: RouteEdit) -> Iterator[str]:
-    protected = [route for route in spec.service.routes if route.is_private]
-    if edit.action is RouteAction.ADD and protected and not any(map(edit.matches, protected)):
-        restriction = "require a password" if all(route.basic_auth for route in protected) else "restrict access"
-        yield f"other routes of this service {restriction}, but {edit} does not"
 
 
 def _list_ports(routes: Sequence[Route]) -> tuple[str, ...]:
@@ -133,6 +130,21 @@ def _build_entry(spec: WorkloadSpec, edit: RouteEdit, port: str) -> dict[str, An
     return {key: value for key, value in entry.items() if value}
 
 
+def _copy_private_paths(
+    entries: Sequence[Any], spec: WorkloadSpec, edit: RouteEdit, port: str
+) -> Iterator[dict[str, Any]]:
+    """Repeat the private routes below the path of a new route for its host, unless that host already routes them."""
+    routed = {prefix for route in spec.service.routes if edit.host in route.hosts for prefix in route.prefixes}
+    routed.add(edit.path.lower())
+    for entry, route in zip(entries, spec.service.routes, strict=True):
+        for path in route.paths if route.is_private and route.port == port else ():
+            if is_subpath(path, edit.path) and path.lower() not in routed:
+                routed.add(path.lower())
+                options = {key: value for key, value in entry.items() if key not in _ADDRESS_KEYS}
+                tls = {} if edit.tls is RouteTls.AUTO else {"tls": edit.tls.name.lower()}
+                yield {"host": edit.host, "path": path, "port": _refer_to(spec, port), **tls, **options}
+
+
 def _find_common_options(entries: Sequence[Any], routes: Sequence[Route]) -> dict[str, Any]:
     """Return the options that a service can set as they are written, if all routes to the tasks have the same value."""
     forwarding = [entry for entry, route in zip(entries, routes, strict=True) if not route.redirect]
@@ -148,7 +160,7 @@ def _find_restrictions(routes: Sequence[Route], edit: RouteEdit) -> dict[str, An
         (edit.host in route.hosts, len(prefix), route.is_private, route)
         for route in routes
         for prefix in route.prefixes
-        if f"{edit.path.lower()}/".startswith(f"{prefix.rstrip('/')}/")
+        if is_subpath(edit.path, prefix)
     ]
     if not candidates:
         return {}

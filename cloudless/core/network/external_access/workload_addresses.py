@@ -36,9 +36,7 @@ def list_entries(record: WorkloadRecord, nodes: Sequence[NetworkNode], domain: s
         key = f"{number}/{port.protocol.value}"
         serving = [node for node in nodes if _has_rules(node) and key not in node.network.port_faults]
         if only_at := next(
-            service_port.published_address
-            for service_port in record.spec.service.ports
-            if service_port.name == port.name
+            service_port.bound_address for service_port in record.spec.service.ports if service_port.name == port.name
         ):
             note = (
                 "only local clients on each node can connect"

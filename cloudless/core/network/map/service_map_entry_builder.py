@@ -176,7 +176,7 @@ def map_ports(spec: WorkloadSpec) -> tuple[MappedPort, ...]:
             protocol=port.protocol,
             numbers=tuple(number for (_, number), owner in owners.items() if number and owner == port.name),
             published=service_ports[port.name].published,
-            published_address=service_ports[port.name].published_address,
+            published_address=service_ports[port.name].bound_address,
         )
         for port in spec.ports
     )

@@ -45,7 +45,7 @@ class DatabaseSite(Project):
             "image": self.image,
             "restart": "always",
             "environment": {"POSTGRES_USER": "app", "POSTGRES_PASSWORD": PASSWORD},
-            "ports": [f"{PORT}:5432"],
+            "ports": [f"0.0.0.0:{PORT}:5432"],
             "volumes": [f"db-data:{MOUNT_PATHS[self.major]}"],
         }
         return {"db": database}

@@ -11,7 +11,7 @@ from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
 from cloudless.core.compose.safeguards.table import list_risks
-from cloudless.errors import Conflict, Unavailable
+from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesResponse
 from tests.unit.core.compose.plan.states import desire, observe
 
@@ -39,11 +39,21 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
     assert all("--upgrade-data" in risk.remedy for risk in risks)
 
 
-@pytest.mark.parametrize("result", [Unavailable("no leader"), CheckDatabasesResponse(warnings=["cannot compare"])])
-def test_an_incomplete_check_stops_the_upgrade(result):
-    client = Mock(**{"call.side_effect": [result]})
-    with pytest.raises(Conflict, match="nothing was upgraded or deployed: cannot"):
-        database_changes.request_database_check(client, Mock(), must_be_complete=True)
+def test_an_incomplete_check_stops_the_upgrade(monkeypatch, tmp_path):
+    monkeypatch.setattr(database_changes, "_build_request", Mock())
+    desired = desire(tmp_path, {"db": {"volumes": ["data:/pg"]}})
+    deployment = Mock(builds=[], volumes=["data"], conversion=desired.conversion, data_upgrades=DataUpgrades(True))
+    deployment.observed = observe(desired)
+    risk = {"kind": "database-version", "problem": "cannot check"}
+    deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
+    with pytest.raises(Conflict, match="cannot check"):
+        database_changes.find_database_risks(deployment)
+
+
+@pytest.mark.parametrize("error", [Unavailable("no leader"), CloudlessError("an internal error")])
+def test_a_failed_request_is_not_mistaken_for_a_passed_check(error):
+    with pytest.raises(type(error)):
+        database_changes.request_database_check(Mock(**{"call.side_effect": error}), Mock())
 
 
 @pytest.mark.parametrize("major", [15, 18])

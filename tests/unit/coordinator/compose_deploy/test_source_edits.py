@@ -142,6 +142,29 @@ async def test_a_second_domain_keeps_the_password_and_the_tasks(shop):
     assert shop["web"].task_generation == 1
 
 
+PRIVATE_ADMIN = "x-cloudless: {ingress: [a.test, {host: a.test, path: /admin, allowFrom: [10.0.0.0/8]}]}"
+
+
+async def test_a_second_domain_keeps_the_restriction_of_a_path(shop):
+    await deploy(shop, ROUTED[0], PRIVATE_ADMIN)
+    planned, _ = await edit_and_redeploy(shop, route={"action": "ADD", "host": "b.test", "port": "3000", "tls": "NONE"})
+    added = [(route.hosts, route.paths, route.allow_from, route.tls.name) for route in shop["web"].spec.service.routes]
+    assert added[2:] == [(("b.test",), (), (), "NONE"), (("b.test",), ("/admin",), ("10.0.0.0/8",), "NONE")]
+    assert not planned.risks
+
+
+async def test_the_removal_of_a_restriction_from_one_domain_needs_a_confirmation(shop):
+    await deploy(shop, ROUTED[0], PRIVATE_ADMIN)
+    await edit_and_redeploy(shop, route={"action": "ADD", "host": "b.test", "port": "3000"})
+    route = {"action": "REMOVE", "host": "b.test", "path": "/admin"}
+    assert [risk.kind for risk in (await shop.edit("web", route=route, dry_run=True)).risks] == ["route-bypass"]
+    with pytest.raises(Conflict, match=r"b\.test/admin of service web would let everyone bypass the `allowFrom` of a"):
+        await shop.edit("web", route=route)
+    assert "b/admin" in list_routes(shop)
+    await edit_and_redeploy(shop, route=route, accepted_risks=["route-bypass"])
+    assert "b/admin" not in list_routes(shop)
+
+
 @pytest.mark.parametrize(("path", "secret"), [("/admin/users", "logins"), ("/administrators", "")])
 async def test_a_route_below_a_protected_path_keeps_the_password(shop, path, secret):
     await shop.set_secret("logins", b"user:password")

@@ -7,7 +7,7 @@ import pytest
 from cloudless.agent.api.databases import search_directory
 from cloudless.coordinator.api.compose_plan import database_changes
 from cloudless.core.artifacts.image_layout import ImageLayout
-from cloudless.errors import InvalidSpec
+from cloudless.errors import InvalidSpec, Unavailable
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
@@ -18,6 +18,7 @@ from tests.unit.coordinator.releases.registry_images_fixtures import (
     OLD,
     TAG,
     service,
+    up,
 )
 from tests.unit.coordinator.releases.shop import mount
 from tests.waiting import NEVER_S
@@ -27,6 +28,7 @@ async def check(shop, claim="data", **fields):
     request = CheckDatabasesRequest(manifest=json.dumps(service("db", volumes=mount(claim))), **fields)
     response = await database_changes.DatabaseCheckHandler(shop.parts).CheckDatabases(request, context())
     shop.warnings = list(response.warnings)
+    shop.problems = [risk.problem for risk in response.risks]
     return [risk.kind for risk in response.risks]
 
 
@@ -52,15 +54,17 @@ async def test_a_removed_service_is_compared_with_its_last_release(tmp_path, mon
 
 
 @virtually
-async def test_an_unreachable_registry_or_node_causes_no_risk(tmp_path, monkeypatch):
+async def test_an_unreachable_registry_or_node_is_a_risk_only_if_the_image_may_change(tmp_path, monkeypatch):
     async def hang(*_, **__):
         await CLOCK.sleep(NEVER_S)
 
     async with run_database(tmp_path, monkeypatch) as shop:
         shop.images.registry.clear()
-        assert await check(shop, pull="always") == []
-        assert "cannot compare the image of service db" in shop.warnings[0]
+        assert await check(shop, pull="always") == ["database-version"]
+        assert f"cannot check whether image {TAG} can use the database of service db" in shop.problems[0]
+        assert "its lookup failed" in shop.problems[0]
         shop.search.side_effect = shop.images.find_layout.side_effect = hang
+        assert await check(shop) == []
         assert await check(shop, "renamed") == []
         assert shop.warnings == [
             "cannot check whether service db can still use its data, because the query of its node failed"
@@ -89,11 +93,60 @@ async def test_a_viewer_causes_no_registry_query(tmp_path, monkeypatch):
 
 
 @virtually
-async def test_a_readable_image_without_a_version_keeps_the_warning(tmp_path, monkeypatch):
+async def test_a_readable_image_without_a_version_is_a_risk(tmp_path, monkeypatch):
     monkeypatch.setitem(LAYOUTS, NEW, ImageLayout(pg_data="/data"))
     async with run_database(tmp_path, monkeypatch) as shop:
+        assert await check(shop, pull="always") == ["database-version"]
+        assert "could not be determined" in shop.problems[0]
+
+
+@virtually
+async def test_an_image_that_never_declares_a_version_can_be_rebuilt(tmp_path, monkeypatch):
+    for digest in (OLD, NEW):
+        monkeypatch.setitem(LAYOUTS, digest, ImageLayout())
+    async with run_database(tmp_path, monkeypatch) as shop:
         assert await check(shop, pull="always") == []
-        assert "cannot compare the image of service db" in shop.warnings[0]
+        assert await check(shop, local_images={TAG: {}}) == []
+
+
+@virtually
+async def test_a_rebuilt_image_with_the_same_version_and_an_empty_volume_are_no_risks(tmp_path, monkeypatch):
+    async with run_database(tmp_path, monkeypatch) as shop:
+        assert await check(shop, local_images={TAG: {"pg_major": "16", "pg_data": "/data"}}) == []
+        (tmp_path / "volume/PG_VERSION").unlink()
+        monkeypatch.setattr(database_changes.service_history, "is_running", lambda view, record: False)
+        shop.images.registry.clear()
+        assert await check(shop, pull="always") == []
+
+
+@pytest.mark.parametrize(("new", "kinds"), [("11.4", []), ("12.0", ["database-version"]), (None, ["database-version"])])
+@pytest.mark.parametrize("is_searchable", [True, False])
+@virtually
+async def test_mariadb_is_not_updated_blindly(tmp_path, monkeypatch, new, kinds, is_searchable):
+    monkeypatch.setitem(LAYOUTS, OLD, ImageLayout(engine="MariaDB", engine_series="11.4"))
+    monkeypatch.setitem(LAYOUTS, NEW, new and ImageLayout(engine="MariaDB", engine_series=new))
+    async with run_database(tmp_path, monkeypatch) as shop:
+        (tmp_path / "volume/PG_VERSION").rename(tmp_path / "volume/aria_log_control")
+        if not is_searchable:
+            shop.search.side_effect = Unavailable("the node is overloaded")
+        assert await check(shop, pull="always") == kinds
+        shop.images.registry[TAG] = OLD
+        assert await check(shop, pull="always") == []
+
+
+@virtually
+async def test_a_timeout_is_a_risk_for_a_known_server(tmp_path, monkeypatch):
+    async def hang(*_, **__):
+        await CLOCK.sleep(NEVER_S)
+
+    async with run_database(tmp_path, monkeypatch) as shop:
+        await up(shop, service("db", volumes=mount("data"), args=["postgres"]))
+        shop.search.side_effect = shop.images.find_layout.side_effect = hang
+        request = CheckDatabasesRequest(manifest=json.dumps(service("db", image="pg:2", volumes=mount("data"))))
+        response = await database_changes.DatabaseCheckHandler(shop.parts).CheckDatabases(request, context())
+        assert [risk.problem for risk in response.risks] == [
+            "cannot check whether image pg:2 can use the database of service db, because the query of its node failed"
+        ]
 
 
 @virtually

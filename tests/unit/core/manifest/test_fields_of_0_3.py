@@ -111,7 +111,6 @@ def test_a_signal_is_known_by_name_or_number(written, name):
 def test_other_spellings_come_to_the_same():
     assert read(**volume(hostPath="/mnt", propagation="rprivate")) == read(**volume(hostPath="/mnt"))
     assert read(**volume(folder="site")) == read(**volume(folder="site", readOnly=True))
-    assert read(**port(publish=81, publishAddress="0.0.0.0")) == read(**port(publish=81))
     options = read(**security(options=["no-new-privileges:true", "label:type:a_t"])).security_context.options
     assert options == ("no-new-privileges", "label=type:a_t")
 
