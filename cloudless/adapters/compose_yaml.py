@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from cloudless.core.compose.extension_spelling import warn_about_misspelled_extensions
+from cloudless.core.compose.extension_spelling import reject_misspelled_extensions
 from cloudless.core.compose.project import KeyPath, SourceLocation
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_tree import MergeMark, Node
@@ -58,7 +58,7 @@ def parse_documents(text: str, file: str, findings: Diagnostics) -> list[Node] |
         findings.add_error(SourceLocation(file, 0), (), cause)
         return None
     for document in documents:
-        warn_about_misspelled_extensions(document.without(*builder.fragment_keys), findings)
+        reject_misspelled_extensions(document.without(*builder.fragment_keys), findings)
     return documents
 
 

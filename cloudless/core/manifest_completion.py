@@ -22,6 +22,7 @@ from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
 from cloudless.core.previews.confinement import confine_spec
 from cloudless.core.registry_images.selection import ApplyOrigin, pin_manifest
+from cloudless.core.schedule_zones import complete_time_zone
 from cloudless.core.secrets import resolve_secret_versions
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
 from cloudless.core.validation_errors import ValidationErrors
@@ -65,11 +66,13 @@ def complete_manifest(
         spec = restore_redacted_values(spec, before.spec if before else None)
     with errors.collect(workload):
         annotations = restore_annotations(annotations, before.annotations if before else {})
+    with errors.collect(workload):
+        spec = complete_time_zone(spec, before.spec if before else None)
     if redacts:
         # Discard the restored values: in a new context, such as a different command, redaction might miss them.
         existing = replace(existing, record=redact_record(existing.record)) if existing else None
         before = existing.record if existing else None
-        spec = redact_spec(resolve_unquoted_env(manifest.spec, before, level))
+        spec = redact_spec(resolve_unquoted_env(replace(manifest.spec, schedule=spec.schedule), before, level))
         annotations = redact_values(manifest.annotations)
     else:
         spec = resolve_unquoted_env(spec, before, level)

@@ -23,6 +23,7 @@ from cloudless.core.network.external_access.route_edits import (
 )
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.selection import pin_tags
+from cloudless.core.schedule_zones import follow_time_zone
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.errors import Conflict
 
@@ -44,6 +45,7 @@ def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: 
 def _build_spec(view: View, existing: WorkloadRecord, edit: WorkloadEdit) -> WorkloadSpec:
     parsed = _parse_edited_manifest(existing, edit)
     spec = replace(existing.spec, env=parsed.env, image=parsed.image, replicas=parsed.replicas)
+    spec = follow_time_zone(spec, existing.spec)
     if edit.route is not None:
         service = replace(spec.service, routes=parsed.service.routes)
         probe = follow_routed_ports(spec, service.routes)

@@ -1,6 +1,7 @@
 """Run the jobs of Compose projects, and start services in the order of their dependencies."""
 
 import json
+import re
 import signal
 
 import pytest
@@ -142,6 +143,7 @@ def test_steps_run_before_each_release_and_on_a_schedule(shell):
                 command: [cat, /data/log]
                 volumes: ["data:/data:ro"]
                 depends_on: [web]
+                environment: {{TZ: Asia/Tokyo}}
                 x-cloudless: {{schedule: {{cron: "* * * * *"}}}}
             volumes: {{data: {{}}}}
             """,
@@ -152,7 +154,8 @@ def test_steps_run_before_each_release_and_on_a_schedule(shell):
         return [run["state"] for run in json.loads(listed.stdout)]
 
     write("echo first >> /data/log")
-    assert "report is scheduled" in shell.compose("up", "-d").stderr
+    output = shell.compose("up", "-d").stderr
+    assert re.search(r"report is scheduled; the next run is at [\d-]+ [\d:]+ Asia/Tokyo", output)
     for failure_action in ("rollback", "pause", "pause"):
         write("echo no such table; exit 4", failure_action)
         output = shell.compose("up", "-d", code=10).stderr

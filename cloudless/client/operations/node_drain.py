@@ -12,6 +12,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.move_progress import describe_move
 from cloudless.client.operations.volumes.volume_lookup import list_volumes_on_node
+from cloudless.client.operations.workloads.queries import get_workload
 from cloudless.client.operations.workloads.rollouts import get_rollout
 from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
 from cloudless.client.progress import report, warn
@@ -21,7 +22,7 @@ from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, UserError, WaitTimeout
 from cloudless.rpc.v1.node_pb2 import Node
-from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
+from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, WORKLOAD_MODE_PER_NODE
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, ListTasksRequest, Task
 
@@ -48,15 +49,21 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
             yield (
                 f"task {desired.id} of {workload} will lose the data in {paths}, which its image declares as a VOLUME"
             )
-        if IMAGE_VOLUME in desired.volume_ids:
-            volumes = get_node(client, node_id).info.volumes
-            for volume in (volume for volume in volumes if volume.id == desired.volume_ids[IMAGE_VOLUME]):
-                if not volume.database and not (volume.pooled and _is_protected(client, node_id, volume.id)):
-                    yield (
-                        f"task {desired.id} of workload {workload} will restart with an empty volume, because its "
-                        "current data stays on this node. To keep using the current data, first run `cloudless "
-                        f"volume move {qualified(volume.namespace, volume.name)} --to NODE`"
-                    )
+        volume_id = desired.volume_ids.get(IMAGE_VOLUME)
+        volumes = get_node(client, node_id).info.volumes if volume_id else ()
+        for volume in (volume for volume in volumes if volume.id == volume_id and volume.has_data):
+            is_kept = volume.database or (volume.pooled and _is_protected(client, node_id, volume.id))
+            if not is_kept and _moves_without_data(client, desired.namespace, desired.workload):
+                yield (
+                    f"task {desired.id} of workload {workload} will restart with an empty volume, because it sets "
+                    "`lostAfter`. To keep using the current data, first run `cloudless volume move "
+                    f"{qualified(volume.namespace, volume.name)} --to NODE`"
+                )
+
+
+def _moves_without_data(client: Client, namespace: str, name: str) -> bool:
+    spec = get_workload(client, namespace, name).workload.record.spec
+    return spec.lost_after_s > 0 and spec.mode != WORKLOAD_MODE_PER_NODE
 
 
 def _is_protected(client: Client, node_id: str, volume_id: str) -> bool:

@@ -15,7 +15,7 @@ from cloudless.core.state.reverted_folders import list_reverted_folders
 from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.image_volumes import keeps_image_volumes
+from cloudless.core.volumes.image_volumes import is_replicated_service, keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -85,8 +85,10 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
             reverted_folder_digests=list_reverted_folders(view, desired.namespace, desired.spec),
         )
     workload = view.workloads.get((desired.namespace, desired.workload))
-    if workload is None or not keeps_image_volumes(workload.record):
+    if workload is None or not keeps_image_volumes(workload.record, feature_level_of(view)):
         return desired
+    if not is_replicated_service(workload.record):
+        return replace(desired, keeps_image_volumes=True, discards_writable_layer=True)
     resumes = desired.task_generation == workload.record.resumed_generation
     reuses_container = not desired.run and has_reached(feature_level_of(view), feature_gates.CONTAINER_RESTARTS)
     return replace(desired, keeps_image_volumes=True, resumes=resumes, reuses_container=reuses_container)

@@ -213,9 +213,10 @@ class Sessions:
     def _send_feature_level(self) -> None:
         """Send the current feature level to every agent.
 
-        The feature level is part of the assignments, so they are sent even if no task has changed.
+        The assignment of a task depends on the feature level, so all of them are sent again.
         """
         for session in self._sessions.values():
+            session.changed |= dict.fromkeys(sorted(self._replica.machine.tasks_on(session.node_id)))
             session.volumes_due = True
             session.wake.set()
 

@@ -23,7 +23,7 @@ from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import feature_gates, keys
 from cloudless.core.backups.volumes.catalog import find_storage_node, list_repositories, list_restorable
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
-from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired
+from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired, WorkloadMode
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL, REBOOT_LABEL
 from cloudless.core.model.storage.standby_download import redact_download_failure
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
@@ -32,7 +32,7 @@ from cloudless.core.network.external_access.firewall_report import list_cluster_
 from cloudless.core.network.external_access.node_network_status import redact_faults
 from cloudless.core.network.public_dns.node_addresses import parse_addresses
 from cloudless.core.orchestration import summarize_node
-from cloudless.core.orchestration.volumes.image_volumes import has_database
+from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionths
@@ -227,10 +227,10 @@ def _moves_with_drain(view: View, namespace: str, name: str) -> bool:
 
 def _list_required_volumes(view: View, task: TaskDesired) -> list[str]:
     """Return the names of the volumes that pin a task to its current node."""
-    volumes = [
-        *task.spec.volumes,
-        *([IMAGE_MOUNT] if has_database(view, task.namespace, task.workload, task.slot) else []),
-    ]
+    volumes, workload = list(task.spec.volumes), view.workloads.get((task.namespace, task.workload))
+    is_replicated = workload is not None and workload.record.spec.mode is WorkloadMode.REPLICATED
+    if workload is not None and is_replicated and has_lasting_data(view, workload.record, task.slot):
+        volumes.append(IMAGE_MOUNT)
     return list(
         dict.fromkeys(
             build_volume_name(task.workload, volume, task.slot) for volume in volumes if volume.name in task.volume_ids

@@ -1,4 +1,4 @@
-"""Warn about misspellings of `x-cloudless`, which are valid extension keys and would otherwise be ignored."""
+"""Reject misspellings of `x-cloudless`, which are valid extension keys and would otherwise be ignored."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ _INTENDED_KEY = re.compile(r"x-cloudless([-_.].+)?")
 _SIMILARITY_MIN = 0.84
 
 
-def warn_about_misspelled_extensions(document: Node, findings: Diagnostics) -> None:
+def reject_misspelled_extensions(document: Node, findings: Diagnostics) -> None:
     for path, section in _list_sections(document):
         for key in filter(_is_misspelled, section.entries):
-            message = f"the settings in `{key}` are ignored; did you mean `x-cloudless`?"
-            findings.warn(section[key].place, (*path, key), message)
+            message = "this key is unknown; did you mean `x-cloudless`? If it belongs to another tool, rename it"
+            findings.add_error(section[key].place, (*path, key), message)
 
 
 def _list_sections(document: Node) -> Iterator[tuple[KeyPath, Node]]:
@@ -34,7 +34,7 @@ def _list_sections(document: Node) -> Iterator[tuple[KeyPath, Node]]:
 
 
 def _is_misspelled(key: str) -> bool:
-    """The conversion rejects an unknown key that does not start with `x-`, so it needs no warning."""
+    """The conversion rejects an unknown key that does not start with `x-`, so it is not checked here."""
     if not key.startswith("x-") or _INTENDED_KEY.fullmatch(key):
         return False
     letters = re.sub(r"[\W_]", "", key.lower())

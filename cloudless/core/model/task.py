@@ -170,7 +170,7 @@ class TaskDesired(Record):
     - `discards_container` makes the agent remove the container as soon as the task has terminated, to free disk space.
     - `next_node_id` is the node that downloads the task's image before the task stops and is replaced there.
 
-    `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes` and `reuses_container`
+    `keeps_image_volumes` (`core.volumes.image_volumes`), `resumes`, `reuses_container` and `discards_writable_layer`
     (`core.tasks.writable_layer_reuse`), `marks_generated_files`, `marks_preexisting_changes` and
     `reverted_folder_digests` (`agent.state.folder_sync`) are set only in the assignment that an agent receives.
     """
@@ -198,6 +198,7 @@ class TaskDesired(Record):
     folder_times_ms: Mapping[str, int] = field(default_factory=dict)
     keeps_image_volumes: bool = False
     resumes: bool = False
+    discards_writable_layer: bool = False
     owner_task_id: str = ""
     overlapped_task_id: str = ""
     prefetch: PrefetchRequest | None = None

@@ -16,13 +16,15 @@ these slots in the same way as the slots of a replicated workload.
 
 Memory pressure is ignored, because the task cannot run on any other node.
 
-A slot takes its number from the newest task on its node, or else gets the lowest free number.
+A slot takes its number from the image volume on its node, or else from the newest task there, or else gets the lowest
+free number. A node therefore finds its volume again even after the records of its tasks were deleted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import count
 
 from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration.node_downtime import REMOVED_S
@@ -33,6 +35,7 @@ from cloudless.core.orchestration.start_first.home_page_check import list_requir
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
 from cloudless.core.orchestration.task_start_requests import OutgoingTask, StartRequest, request_for_vacant_slot
 from cloudless.core.orchestration.task_transactions import create_task, stop_task
+from cloudless.core.orchestration.volumes.image_volumes import map_image_volume_nodes
 from cloudless.core.orchestration.volumes.replica_hostnames import assign_hostname
 from cloudless.core.scheduling import (
     NON_EVICTING_CODES,
@@ -44,6 +47,7 @@ from cloudless.core.scheduling import (
 )
 from cloudless.core.scheduling.required_features import needed_devices, needed_features
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.volumes.task_binding import bind
 from cloudless.core.waits import WaitReason
 
 
@@ -71,7 +75,7 @@ def assign_node_slots(view: View, record: WorkloadRecord, inventory: TaskInvento
     wanted, unfit = _classify_nodes(view, record, occupied)
     for node_id in wanted:
         slots.setdefault(node_id, Slot(-1, inventory.generation))
-    _assign_slot_numbers(slots)
+    _assign_slot_numbers(slots, map_image_volume_nodes(view, record))
     for slot in slots.values():
         slot.evaluate_outcome(record.spec.restart_policy, now_ms)
     by_number = {slot.number: slot for slot in slots.values()}
@@ -149,17 +153,20 @@ def _group_by_node(inventory: TaskInventory) -> dict[str, Slot]:
     return dict(sorted(slots.items()))
 
 
-def _assign_slot_numbers(slots: dict[str, Slot]) -> None:
-    """Assign a slot number to each node of a PER_NODE workload. A slot gets the number of its newest task, or the
-    lowest free number.
-    """
-    taken: set[int] = set()
-    for slot in slots.values():
+def _assign_slot_numbers(slots: dict[str, Slot], volume_nodes: Mapping[int, str]) -> None:
+    """Assign a slot number to each node of a PER_NODE workload. `volume_nodes` has the node of each image volume."""
+    taken = set(volume_nodes)
+    for node_id, slot in slots.items():
         newest = max((*(o.task for o in slot.occupants), *slot.ended), key=_creation_order, default=None)
-        if newest is not None and newest.desired.slot not in taken:
+        own = [number for number, volume_node in volume_nodes.items() if volume_node == node_id]
+        if newest is not None and newest.desired.slot in own:
+            slot.number = newest.desired.slot
+        elif own:
+            slot.number = min(own)
+        elif newest is not None and newest.desired.slot not in taken:
             slot.number = newest.desired.slot
             taken.add(slot.number)
-    free = (number for number in range(2 * len(slots)) if number not in taken)
+    free = (number for number in count() if number not in taken)
     for _, slot in sorted(slots.items()):
         if slot.number < 0:
             slot.number = next(free)
@@ -187,6 +194,7 @@ class PerNodeReconciler(SlotReconciler):
             if node_id not in wanted:
                 self._evict_from_node(node_id, slot)
         kept = self.node_slots.wanted_slots()
+        self._stop_tasks_with_lost_volumes(kept)
         self._wait_for_availability(kept)
         self._wait_for_conditions(kept)
         for slot in kept:
@@ -256,7 +264,9 @@ class PerNodeReconciler(SlotReconciler):
             self._start_on(node_of[slot.number], request_for_vacant_slot(slot))
 
     def _start_on(self, node_id: str, start_request: StartRequest) -> None:
-        number = start_request.slot.number
+        number, binding = start_request.slot.number, self._binding(start_request.slot)
+        if not self._proceed_unless_blocked(start_request.slot, binding.wait_reason):
+            return
         request = replace(self._build_request(start_request), accepts_last_resort=True)
         outcome = place_on(request, node_id, self.capacity)
         if isinstance(outcome, Placed):
@@ -272,6 +282,8 @@ class PerNodeReconciler(SlotReconciler):
                 start_request.reason,
                 required_pages=pages,
             )
+            start = bind(self.view, start, binding, {})
             self.changes.append(assign_hostname(self.view, self.workload.record, start))
         else:
             self.unplaced.append((number, outcome.diagnosis))
+            self._report_unavailable_volume(start_request.slot, binding.place)

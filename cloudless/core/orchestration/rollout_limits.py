@@ -27,7 +27,7 @@ from cloudless.core.orchestration.prefetch.prefetch_status import is_awaiting_pr
 from cloudless.core.orchestration.revisions import find_template
 from cloudless.core.orchestration.slot_selection import is_second_server
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
-from cloudless.core.orchestration.volumes.image_volumes import has_database
+from cloudless.core.orchestration.volumes.image_volumes import needs_single_writer
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks import network_drives
 
@@ -212,7 +212,7 @@ def _moves_start_first(view: View, record: WorkloadRecord, slots: Sequence[Slot]
         spec.rollout.strategy is RolloutStrategy.RECREATE
         or spec.restart_policy.condition is RestartCondition.NEVER
         or is_exclusive(spec)
-        or any(has_database(view, record.namespace, record.name, slot.number) for slot in slots)
+        or any(needs_single_writer(view, record, slot.number) for slot in slots)
     )
 
 

@@ -91,7 +91,7 @@ from cloudless.core.orchestration.task_transactions import (
 from cloudless.core.orchestration.volumes.image_volumes import (
     find_lost_image_volume,
     find_previous_node,
-    has_database,
+    needs_single_writer,
 )
 from cloudless.core.orchestration.volumes.replacement_blockers import find_volume_blocker
 from cloudless.core.orchestration.volumes.rollout_overlap import are_overlaps_guarded, must_release_database
@@ -319,13 +319,11 @@ class SlotReconciler(StartPlanner):
     ) -> None:
         record = self.workload.record
         spec, replicas = record.spec, record.spec.replicas
-        stores_database = any(
-            has_database(self.view, record.namespace, record.name, s.number) for s in (*kept, *vacant)
-        )
-        exclusive = stores_database or is_exclusive(spec)
+        has_single_writer = any(needs_single_writer(self.view, record, slot.number) for slot in (*kept, *vacant))
+        exclusive = has_single_writer or is_exclusive(spec)
         overlaps = (
             may_overlap(spec)
-            and not stores_database
+            and not has_single_writer
             and are_overlaps_guarded(self.view, (outgoing.occupant for outgoing in outgoing_tasks))
         )
         rollout = without_surge(spec.rollout) if exclusive else spec.rollout

@@ -57,6 +57,7 @@ from cloudless.core.scheduling import (
 from cloudless.core.state.cluster_view import Task
 from cloudless.core.tasks.network_drives import DataLocation, find_exclusive_locations
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.database_drives import describe_other_server
 from cloudless.core.volumes.drive_fencing import find_wait, find_writers
 from cloudless.core.volumes.standby_state import suggest_failover
 from cloudless.core.volumes.task_binding import Binding, bind, describe_blocking_task
@@ -65,6 +66,8 @@ from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 PREEMPTIONS_MAX = 10
 """The maximum number of a workload's tasks that may trigger preemption in one plan. The rest wait for later plans."""
+OTHER_SERVER_RETRY_S = 5.0
+"""How often a task checks whether another workload has stopped using its network drive."""
 _ANY_NODE = NodeChoice()
 
 
@@ -210,6 +213,9 @@ class StartPlanner(StopPlanner):
             self.volume_conflict = self.volume_conflict or (wait.message if wait.needs_release else "")
             reason = WaitReason.VOLUME_LOST if wait.needs_release else WaitReason.VOLUME_BUSY
             return self._proceed_unless_blocked(slot, reason.describe(wait.message))
+        if message := describe_other_server(self.view, record, spec, slot.number):
+            self.deadlines.append(OTHER_SERVER_RETRY_S)
+            return self._proceed_unless_blocked(slot, WaitReason.VOLUME_BUSY.describe(message))
         places = find_exclusive_locations(spec, slot.number)
         if places and (unreported := list_stale_nodes(self.view)):
             nodes = ", ".join(unreported[:5])

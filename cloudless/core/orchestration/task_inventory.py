@@ -29,7 +29,6 @@ from cloudless.core.orchestration.condition_evictions import UNAFFECTED, Evictio
 from cloudless.core.orchestration.node_downtime import node_downtime_s, return_grace_s, runtime_downtime_s
 from cloudless.core.orchestration.readiness import available_in_s
 from cloudless.core.orchestration.restart_backoff import SlotOutcome, evaluate_exits
-from cloudless.core.orchestration.volumes.data_grace import data_grace_s
 from cloudless.core.registry_logins import has_new_login
 from cloudless.core.scheduling import find_eviction_reason
 from cloudless.core.state.cluster_view import Node, Task, View, Workload, find_runtime_failure
@@ -279,7 +278,6 @@ def _build_occupant(
     absent_s = node_downtime_s(view, task.desired.node_id, unreachable_s)
     lost_after_s, runtime_failed = record.spec.lost_after_s, find_runtime_failure(view, task) is not None
     if absent_s is not None and task.wanted and IMAGE_VOLUME in task.desired.volume_ids:
-        lost_after_s = max(lost_after_s, data_grace_s(view, record, task.desired.slot, task.desired.node_id))
         lost_after_s = max(lost_after_s, return_grace_s(node))
     if absent_s is not None and node is not None and node.retains(task):
         lost_after_s = math.inf

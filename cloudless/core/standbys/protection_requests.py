@@ -8,7 +8,15 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from cloudless.core import keys
-from cloudless.core.model import FailoverMode, SwitchKind, SwitchPhase, VolumeFence, VolumeProtection, VolumeRecord
+from cloudless.core.model import (
+    FailoverMode,
+    SwitchKind,
+    SwitchPhase,
+    VolumeFence,
+    VolumeProtection,
+    VolumeRecord,
+    WorkloadMode,
+)
 from cloudless.core.model.storage.protection_limits import RANGES_S, check_max_lag, fit_max_lag_s
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.standbys.declared_protection import require_consistent_with_manifests, require_pool
@@ -19,7 +27,7 @@ from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.drive_fencing import DRIFT
-from cloudless.core.volumes.inherited_protection import map_protected_namespaces
+from cloudless.core.volumes.inherited_protection import list_volume_users, map_protected_namespaces
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.protection_declarations import apply_declarations
@@ -144,6 +152,8 @@ def _require_protectable(view: View, group: VolumeGroup, name: str) -> None:
     rejection = f"volume {name} cannot be protected"
     for record in group.records:
         require_allowed(record, VolumeRequest.PROTECT)
+    if any(user.spec.mode is WorkloadMode.PER_NODE for user in list_volume_users(view, group.namespace, group.names)):
+        raise Conflict(f"{rejection}, because its global service has a separate volume on each node")
     if not group.node_id:
         raise Conflict(f"{rejection}, because it has no data", hint="start a task that mounts the volume first")
     if reason := check_disk(view, group.node_id, group.agent_id):

@@ -23,7 +23,8 @@ def list_predecessors(task: TaskDesired, tasks: Mapping[str, LocalTask]) -> tupl
 
     The preferred task comes first. Files are inherited from the last container of a task.
     """
-    if task.run or not task.keeps_image_volumes or task.spec.security_context.read_only_root:
+    keeps_files = task.keeps_image_volumes and not task.discards_writable_layer
+    if task.run or not keeps_files or task.spec.security_context.read_only_root:
         return ()
     earlier = (
         other

@@ -20,9 +20,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from cloudless.core.model import Volume
+from cloudless.core.model import TaskDesired, Volume
 from cloudless.core.state.cluster_view import Task, View
-from cloudless.core.tasks.network_drives import DataLocation, is_single_writer, list_locations
+from cloudless.core.tasks.network_drives import DataLocation, docker_volume_name, is_single_writer, list_locations
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.writers import blocks_move
@@ -140,17 +140,20 @@ def _conflicts_with(volume: Volume, slot: int, task: Task) -> bool:
     places = list_locations(volume, slot)
     return any(
         (is_single_writer(volume) or is_single_writer(other))
-        and not places.isdisjoint(_list_write_locations(other, task.desired.slot))
+        and not places.isdisjoint(_list_write_locations(other, task.desired))
         for other in task.desired.spec.volumes
         if not other.read_only
     )
 
 
-def _list_write_locations(volume: Volume, slot: int) -> frozenset[DataLocation]:
+def _list_write_locations(volume: Volume, task: TaskDesired) -> frozenset[DataLocation]:
     """Return the storage locations that a task can modify through a volume mount.
 
     Host paths are included, because a path may have been declared as a network drive only after the task started.
     """
+    if volume.driver:
+        name = docker_volume_name(task.namespace, task.workload, volume, task.slot, task.spec.secrets)
+        return list_locations(volume, task.slot) | {("volume", name)}
     if volume.on_drive:
-        return list_locations(volume, slot)
+        return list_locations(volume, task.slot)
     return frozenset((("path", volume.host_path),)) if volume.host_path else frozenset()

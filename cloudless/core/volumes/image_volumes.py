@@ -1,4 +1,4 @@
-"""Image volumes, which persist the data in a container image's `VOLUME` paths for Compose services.
+"""Image volumes, which persist the data in a container image's `VOLUME` paths.
 
 Only the agent can read the image, so the agent creates the directory when a task first needs it. The leader then
 records the directory as the volume `WORKLOAD.image-volumes.SLOT` and adds it to the task's `volume_ids`. The volume is
@@ -10,8 +10,10 @@ from __future__ import annotations
 import hashlib
 import re
 
+from cloudless.core import feature_gates
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ExecutorKind, TaskDesired, Volume, WorkloadMode, WorkloadRecord
+from cloudless.core.versions import has_reached
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
 
 NAME_LENGTH_MAX = 200
@@ -21,19 +23,23 @@ IMAGE_MOUNT = Volume(name=IMAGE_VOLUME, mount_path="", persistent=True)
 """Represents the image volume in a list of a task's volumes."""
 
 
-def keeps_image_volumes(record: WorkloadRecord) -> bool:
+def keeps_image_volumes(record: WorkloadRecord, feature_level: str) -> bool:
     """Return whether a workload keeps the data in the directories that its image declares with `VOLUME` when the
     workload is updated.
     """
     spec = record.spec
     return (
-        PROJECT_LABEL in record.labels
+        (is_replicated_service(record) or has_reached(feature_level, feature_gates.SAFE_DEFAULTS))
         and ONE_OFF_ANNOTATION not in record.annotations
         and not spec.container.sidecar_of.exec
         and spec.executor is ExecutorKind.DOCKER
-        and spec.mode is WorkloadMode.REPLICATED
         and all(volume.name != IMAGE_VOLUME for volume in spec.volumes)
     )
+
+
+def is_replicated_service(record: WorkloadRecord) -> bool:
+    """Return whether a workload is a Compose service that is not global, whose containers keep their own files."""
+    return PROJECT_LABEL in record.labels and record.spec.mode is WorkloadMode.REPLICATED
 
 
 def build_image_volume_name(workload: str, slot: int) -> str:

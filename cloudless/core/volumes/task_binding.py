@@ -248,6 +248,7 @@ def bind(view: View, start: Change, binding: Binding, folder_times_ms: Mapping[s
             switch=None,
             protection=_find_protection(view, binding, node),
             database="",
+            has_data=False,
             replaced_id=previous.id if previous.node_id else "",
         )
         puts.append(PutRecord(key, created))

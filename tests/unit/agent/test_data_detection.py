@@ -32,6 +32,14 @@ def test_a_nested_file(tmp_path, path, content, expected):
     assert contains_data(tmp_path) is expected
 
 
+@pytest.mark.parametrize(("path", "expected"), [("/data", True), ("/tmp", False)])
+def test_a_file_that_is_still_in_a_docker_volume(tmp_path, path, expected):
+    for name in ("volume", "docker"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "docker" / "file").write_text("x")
+    assert contains_data(tmp_path / "volume", {path: tmp_path / "docker"}) is expected
+
+
 async def start_and_scan(data_dir, level):
     """Return whether a new agent process reports the file in an image volume, and the database in a named volume."""
     volumes = VolumeStore(data_dir, lambda: None)

@@ -1,8 +1,9 @@
-"""Detect whether an image volume contains data for which its task should wait during an outage of the node."""
+"""Detect whether an image volume contains data for which its task must stay on the node."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -11,12 +12,17 @@ ENTRIES_MAX = 1_000
 _DISPOSABLE_TREES = ("/tmp/", "/run/", "/var/tmp/", "/var/run/", "/var/cache/", "/var/log/")
 
 
-def contains_data(volume: Path) -> bool:
-    """Return whether a `VOLUME` path has a file with content. Unreadable paths count as data. This function blocks."""
+def contains_data(volume: Path, unmigrated: Mapping[str, Path] | None = None) -> bool:
+    """Return whether a `VOLUME` path has a file with content. Unreadable paths count as data. This function blocks.
+
+    `unmigrated` has the directory of each path whose data is still in a Docker volume.
+    """
     try:
-        pending = [path for path in volume.iterdir() if not f"{unquote(path.name)}/".startswith(_DISPOSABLE_TREES)]
+        directories = [(unquote(path.name), path) for path in volume.iterdir()]
     except OSError:
         return False  # The volume is being created or deleted.
+    directories += (unmigrated or {}).items()
+    pending = [directory for path, directory in directories if not f"{path}/".startswith(_DISPOSABLE_TREES)]
     count = 0
     while pending:
         try:

@@ -1,7 +1,7 @@
 """Detect databases in the volumes that store the `VOLUME` paths of container images (image volumes).
 
-A task whose image volume contains a database is not started on another node. The other volumes of Compose
-services are scanned too, because the leader does not downgrade a database when it rolls back a release.
+A task whose image volume contains a database or other data is not started on another node. The other volumes of
+tasks are scanned too, because the leader does not downgrade a database when it rolls back a release.
 
 That scan and the detection of other data require feature level 0.12. An agent sends its first report before it receives
 the feature level, so a marker file records that the level was reached.
@@ -44,7 +44,8 @@ class DatabaseScanner:
 
     async def scan(self) -> None:
         """Search for database files in the volumes that store the `VOLUME` paths of container images. A volume is
-        skipped until its scan interval has elapsed.
+        skipped until its scan interval has elapsed. Other data is detected in every call, because a drain must not
+        leave it behind.
         """
         has_level = await self._check_feature_level()
         store, now_s = self._state.store, asyncio.get_running_loop().time()
@@ -52,11 +53,11 @@ class DatabaseScanner:
         volume_ids = (*store.list_ids(), *(self._list_mounted_ids() if has_level else ()))
         self._times_s = {volume_id: known.get(volume_id, (now_s, now_s)) for volume_id in volume_ids}
         store.opened.clear()
+        for volume_id in self._list_empty_ids() if has_level else ():
+            await self._detect_data(volume_id)
         for volume_id, (started_s, due_s) in list(self._times_s.items()):
             if due_s <= now_s:
                 database = await self._inspect(volume_id)
-                if has_level:
-                    await self._detect_data(volume_id)
                 self._volumes.set_database(volume_id, database)
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
 
@@ -77,9 +78,14 @@ class DatabaseScanner:
                 self._has_marker = has_level
         return has_level
 
+    def _list_empty_ids(self) -> list[str]:
+        image_ids = set(self._state.store.list_ids())
+        return [volume.id for volume in self._volumes.volumes if volume.id in image_ids and not volume.has_data]
+
     async def _detect_data(self, volume_id: str) -> None:
-        store = self._state.store
-        if volume_id in store.list_ids() and await asyncio.to_thread(contains_data, store.path_of(volume_id)):
+        located = await self._state.locate_unmigrated(volume_id)
+        unmigrated = {entry.path: directory for entry, directory in located.items() if directory is not None}
+        if await asyncio.to_thread(contains_data, self._state.store.path_of(volume_id), unmigrated):
             self._volumes.mark_has_data(volume_id)
 
     def _list_mounted_ids(self) -> list[str]:

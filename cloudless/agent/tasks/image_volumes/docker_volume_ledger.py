@@ -49,7 +49,7 @@ class Entry:
 
     `destination` is the persistent volume ID or the host path that the data belongs to, or "" if there is no
     destination yet. `former_destination` is the ID that the persistent volume had before it was deleted and restored.
-    `survives_updates` is true for Compose services. `fault` is the error from the last failed migration.
+    `survives_updates` is true if the task keeps its image volumes. `fault` is the error from the last failed migration.
     """
 
     name: str

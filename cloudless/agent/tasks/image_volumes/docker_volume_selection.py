@@ -25,7 +25,7 @@ def find_own_entry(entries: Sequence[Entry], task: TaskDesired, path: str, desti
     """Find the Docker volume that still stores a replica's data for a `VOLUME` path. Return its unmigrated ledger
     entry, or None.
 
-    An entry without a destination is passed on to an updated task only for Compose services.
+    An entry without a destination is passed on to an updated task only if that task keeps its image volumes.
     """
     for entry in entries:
         if (entry.slot_key, entry.path, entry.destination) != (slot_key_of(task), path, destination):

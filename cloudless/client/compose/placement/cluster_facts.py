@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks
+from cloudless.client.compose.observation import to_observed_workload
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import BindFacts, DeployedService, DeploymentFacts
+from cloudless.core.compose.convert.network_drives import list_shared_drives
 from cloudless.core.compose.plan.metadata import select_host_path_node
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.model.node import HOSTNAME_LABEL, NODE_LABEL
@@ -26,6 +28,7 @@ def read_deployed_services(client: Client, deployed: DeployedProject) -> dict[st
             pinned_node=workload.record.spec.placement.node_selector.get(NODE_LABEL, ""),
             group=workload.record.spec.placement.group,
             nodes=tuple(sorted({task.desired.node_id for task in select_active(tasks, workload.record.name)})),
+            shared_drives=list_shared_drives(to_observed_workload(workload).record),
         )
         for service, workload in deployed.services.items()
     }

@@ -15,6 +15,7 @@ from cloudless.core.compose.convert.inputs_and_outputs import (
     DeploymentFacts,
     is_older_agent,
 )
+from cloudless.core.compose.convert.network_drives import list_shared_drives
 from cloudless.core.compose.convert.network_features.facts import NetworkFacts, build_network_facts
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -82,6 +83,7 @@ def _observe_service(view: View, record: WorkloadRecord) -> DeployedService:
         pinned_node=record.spec.placement.node_selector.get(NODE_LABEL, ""),
         group=record.spec.placement.group,
         nodes=tuple(sorted({task.desired.node_id for task in tasks if task.active})),
+        shared_drives=list_shared_drives(record),
     )
 
 

@@ -6,13 +6,14 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from cloudless.core.manifest.warnings import find_volume_warnings, find_warnings, replaces_tasks
-from cloudless.core.model import RolloutStrategy, TaskDesired, Volume, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import RolloutStrategy, TaskDesired, Volume, WorkloadMode, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.rollout_limits import effective_rollout
-from cloudless.core.orchestration.volumes.image_volumes import has_database
+from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data, needs_single_writer
+from cloudless.core.schedule_zones import describe_shift
 from cloudless.core.state import View
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount
 from cloudless.core.volumes.claims import list_stored_volumes
-from cloudless.core.volumes.image_volumes import build_image_volume_name, find_image_volume_id
+from cloudless.core.volumes.image_volumes import build_image_volume_name, find_image_volume_id, is_replicated_service
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, parse_name
 from cloudless.core.volumes.protection_declarations import find_protection_warnings
@@ -41,6 +42,7 @@ def find_spec_warnings(
         *_find_separate_volumes(view, before, spec),
         *warnings,
         *find_protection_warnings(view, before, spec),
+        *describe_shift(before.spec, spec),
     )
 
 
@@ -82,7 +84,7 @@ def _find_separate_volumes(view: View, before: WorkloadRecord, spec: WorkloadSpe
         for volume in list_stored_volumes(view, namespace)
         if (parsed := parse_name(volume.record.name)) is not None and parsed.workload == workload
         if parsed.volume in mounted
-        or (parsed.volume == IMAGE_VOLUME and has_database(view, namespace, workload, parsed.slot or 0))
+        or (parsed.volume == IMAGE_VOLUME and has_lasting_data(view, before, parsed.slot or 0))
     ]
     if not names:
         return ()
@@ -116,8 +118,11 @@ def _find_overlapping_writers(view: View, before: WorkloadRecord, spec: Workload
         return ()
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(before.namespace, before.name))
     slots = sorted(task.desired.slot for task in tasks if task.active and find_image_volume_id(task.desired))
-    if not slots or any(has_database(view, before.namespace, before.name, slot) for slot in slots):
+    after = replace(before, spec=spec)
+    if not slots or spec.mode is WorkloadMode.PER_NODE or any(needs_single_writer(view, after, slot) for slot in slots):
         return ()
+    if not is_replicated_service(before) and not spec.rollout.overlap_volumes:
+        return ()  # The volume is disposable.
     return (
         "spec.rollout: the new task starts before the old task stops, so both tasks will briefly write to volume "
         f"{build_image_volume_name(before.name, slots[0])}; if concurrent writes are unsafe, use `order: stop-first`",

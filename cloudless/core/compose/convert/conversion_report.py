@@ -116,6 +116,16 @@ class ConversionReport:
         if cause := next((result for result in results if _is_within(result.field, field)), None):
             self.record_result(cause.path, ConversionOutcome.DIFFERS, message, cause.field)
 
+    def rename_field(self, service: str, old: str, new: str) -> None:
+        """Update the results of a list entry that has moved. An empty `new` means that the entry was overridden."""
+        for path, result in list(self._results.items()):
+            if path[:2] == ("services", service) and _is_within(result.field, old):
+                field = new and new + result.field.removeprefix(old)
+                message = result.message.replace(f"spec.{old}", f"spec.{new}")
+                if not new and result.outcome is ConversionOutcome.HONOURED:
+                    message = "`x-cloudless` overrides this setting"
+                self._results[path] = replace(result, field=field, message=message)
+
     def has_result(self, path: KeyPath) -> bool:
         return path in self._results
 
@@ -168,7 +178,10 @@ class ConversionReport:
     def _reject_unhandled(self, path: KeyPath, value: Any) -> None:
         if path in self._results or (path and self._apply_ignores(path)):
             return
-        if path and str(path[-1]).startswith("x-") and path not in self._visited:
+        if path[-1:] == ("x-cloudless",) and path not in self._visited:
+            message = "this key is valid only at the top level, and on a service, a mount or a volume; move it there"
+            self.record_result(path, ConversionOutcome.REFUSED, message)
+        elif path and str(path[-1]).startswith("x-") and path not in self._visited:
             self.record_result(path, ConversionOutcome.NO_EFFECT, "extension keys are ignored")
         elif path not in self._visited or not isinstance(value, Mapping | list | None):
             # Do not suggest label names.

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
+from cloudless.core.compose.convert.list_overlay import list_kept_indexes
 from cloudless.core.compose.names import to_object_name
 
 DOCKER_VOLUME_PREFIX = "Docker volume "
@@ -17,8 +18,8 @@ class ManifestDraft:
 
     `service` is the service's entry in the Compose project, and `name` is the name of its workload. `node_mounts`
     lists the source setting and the description of each absolute path and Docker volume that exists on only one node.
-    `bound_paths` lists the local paths that are mounted directly. `replaced` holds the generated values of the fields
-    that `x-cloudless` has replaced. `inferred_hostname` is the host name of a single replica that refers to itself.
+    `bound_paths` lists the local paths that are mounted directly.
+    `inferred_hostname` is the host name of a single replica that refers to itself.
     """
 
     def __init__(self, service: ComposeSetting) -> None:
@@ -29,7 +30,6 @@ class ManifestDraft:
         self.bound_paths: list[str] = []
         self.inferred_hostname = ""
         self.page_sources: dict[str, str] = {}
-        self.replaced: dict[str, object] = {}
 
     def __getitem__(self, key: str) -> ComposeSetting:
         return self.service[key]
@@ -62,17 +62,26 @@ class ManifestDraft:
 
     def overlay(self, setting: ComposeSetting, parents: tuple[str, ...] = ()) -> None:
         """Merge the manifest fields from a service's `x-cloudless` section into the generated manifest. Mappings are
-        merged recursively, and other values are replaced.
+        merged recursively, lists are merged as in `list_overlay`, and other values are replaced.
         """
         for entry in setting:
             target = self._ensure_mapping(list(parents))
-            if isinstance(entry.value, Mapping) and isinstance(target.get(entry.key), dict):
+            field, own = ".".join((*parents, entry.key)), target.get(entry.key)
+            if isinstance(entry.value, Mapping) and isinstance(own, dict):
                 self.overlay(entry, (*parents, entry.key))
-            else:
-                field = ".".join((*parents, entry.key))
-                self.replaced[field] = target.get(entry.key)
-                target[entry.key] = setting.value[entry.key]
-                _mark_converted(field, (entry,))
+                continue
+            value = setting.value[entry.key]
+            if isinstance(value, list) and isinstance(own, list):
+                value = self._merge_list(field, own, value)
+            target[entry.key] = value
+            _mark_converted(field, (entry,))
+
+    def _merge_list(self, field: str, own: list[Any], added: list[Any]) -> list[Any]:
+        kept = list_kept_indexes(field, own, added)
+        for index in range(len(own)):
+            moved = f"{field}[{kept.index(index)}]" if index in kept else ""
+            self.service.report.rename_field(self.service.key, f"{field}[{index}]", moved)
+        return [*(own[index] for index in kept), *added]
 
     def _ensure_mapping(self, names: list[str]) -> dict[str, Any]:
         mapping = self.spec

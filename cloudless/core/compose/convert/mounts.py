@@ -4,6 +4,7 @@
 
     named volume                 a claim in the namespace; all services that mount it share a node (see `claims`)
     named volume of type tmpfs   a tmpfs mount (see `tmpfs`)
+    named volume with a driver   a network drive (see `network_drives`)
     anonymous volume             a persistent volume per replica, because Compose preserves it across updates
     local path, read-only        a pushed folder, available on any node
     local path, writable         a claim that is populated from a pushed folder
@@ -18,6 +19,7 @@ from dataclasses import replace
 from posixpath import basename, normpath
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.convert.bind_mounts import BindMountConverter
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import (
@@ -34,10 +36,13 @@ from cloudless.core.compose.convert.local_paths import (
     is_system_path,
 )
 from cloudless.core.compose.convert.manifest_draft import DOCKER_VOLUME_PREFIX, ManifestDraft
+from cloudless.core.compose.convert.network_drives import convert_drive
+from cloudless.core.compose.convert.placement import is_global
 from cloudless.core.compose.convert.tmpfs import convert_tmpfs_mount, convert_tmpfs_volume, is_tmpfs_volume
 from cloudless.core.compose.convert.volume_protection import read_protection
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name, to_object_name
 from cloudless.core.compose.volume_claims import assign_claims
+from cloudless.core.volumes.database_server_identity import starts_database_server
 
 Fields = dict[str, Any]
 
@@ -67,12 +72,31 @@ class MountConverter:
             if mount["type"].value == "tmpfs":
                 convert_tmpfs_mount(draft, mount)
             elif (fields := self._find_fields(draft, mount)) is not None:
-                _add_volume(draft, mount, fields)
+                _add_volume(draft, mount, self._build_entry(draft, mount, fields))
+        if is_global(draft):
+            _check_global_database(draft, self._facts)
 
     def mark_unused(self) -> None:
         for declared in self._root["volumes"]:
             if declared.key not in self._used:
                 declared.mark_no_effect("no service mounts this volume")
+
+    def _build_entry(self, draft: ManifestDraft, mount: ComposeSetting, fields: Fields) -> Fields:
+        target, volume = normpath(mount.value["target"]), mount["volume"]
+        optional = {
+            "readOnly": mount["read_only"].value,
+            "subPath": volume["subpath"].value,
+            "noCopy": volume["nocopy"].value,
+            "propagation": mount["bind"]["propagation"].value if "hostPath" in fields else None,
+            "shared": _read_shared(mount, fields),
+            "protect": read_protection(mount, is_persistent=bool(fields.get("persistent"))),
+        }
+        entry = {"name": to_hashed_name(target, PART_LENGTH_MAX), "mountPath": target, **fields}
+        entry = {key: value for key, value in (entry | {k: v for k, v in optional.items() if v}).items() if value}
+        if not _is_drive(fields):
+            return entry
+        namespace = self._facts.namespace or to_object_name(self._root.report.project.name)
+        return convert_drive(draft, mount, entry, self._facts, namespace)
 
     def _find_fields(self, draft: ManifestDraft, mount: ComposeSetting) -> Fields | None:
         kind, source = mount["type"], mount["source"]
@@ -104,12 +128,12 @@ class MountConverter:
             return self._convert_path(draft, mount, normpath(path))
         if external.value:
             draft.node_mounts.append((mount["source"], f"{DOCKER_VOLUME_PREFIX}{name.value}"))
-            return {"volumeName": name.value or declared.key, "shared": True}
+            return {"volumeName": name.value or declared.key}
         if is_tmpfs_volume(declared):
             convert_tmpfs_volume(draft, mount, declared)
             return None
         if options.value or driver.value not in (None, "local"):
-            return {"driver": driver.value or "local", "driverOptions": options.value or {}, "shared": True}
+            return {"driver": driver.value or "local", "driverOptions": options.value or {}}
         # With --ignore, the volume is identified by its key.
         docker_name = name.value or declared.key
         claim = self._claims.get(name.value) or to_object_name(declared.key)
@@ -191,21 +215,33 @@ def convert_volumes_from(draft: ManifestDraft, drafts: Mapping[str, ManifestDraf
         setting.accept(f"the volumes of service {name} are also mounted in this service")
 
 
-def _add_volume(draft: ManifestDraft, mount: ComposeSetting, fields: Fields) -> None:
-    target, bind, volume = normpath(mount.value["target"]), mount["bind"], mount["volume"]
-    if fields.get("persistent") and draft.spec.get("mode") == "PER_NODE":
+def _check_global_database(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+    """Reject a database in a global service if its data would not survive an update."""
+    argv = (*draft.spec.get("command", ()), *draft.spec.get("args", ()))
+    if not starts_database_server(str(draft.spec.get("image", "")), argv):
+        return
+    mounts = [mount for mount in draft["volumes"] if not mount["read_only"].value]
+    for mount in mounts:
+        if mount["type"].value == "volume" and not mount["source"].value:
+            mount["target"].reject(
+                "a global service gets an empty anonymous volume with every update; remove this mount, so that the "
+                "image's VOLUME paths are kept on each node, or mount an absolute path"
+            )
+    if not (mounts or draft["tmpfs"] or facts.supports(feature_gates.SAFE_DEFAULTS)):
+        draft["image"].reject(
+            "the database of a global service would lose its data with every update; mount an absolute path, or run "
+            "`cloudless cluster upgrade --finish`"
+        )
+
+
+def _is_drive(fields: Fields) -> bool:
+    return "driver" in fields or "volumeName" in fields
+
+
+def _add_volume(draft: ManifestDraft, mount: ComposeSetting, entry: Fields) -> None:
+    bind, volume = mount["bind"], mount["volume"]
+    if entry.get("persistent") and draft.spec.get("mode") == "PER_NODE":
         mount["source"].reject(_GLOBAL_SERVICE_ERROR)
-    propagation = bind["propagation"].value if "hostPath" in fields else None
-    optional = {
-        "readOnly": mount["read_only"].value,
-        "subPath": volume["subpath"].value,
-        "noCopy": volume["nocopy"].value,
-        "propagation": propagation,
-        "shared": _read_shared(mount, fields),
-        "protect": read_protection(mount, is_persistent=bool(fields.get("persistent"))),
-    }
-    entry = {"name": to_hashed_name(target, PART_LENGTH_MAX), "mountPath": target, **fields}
-    entry = {key: value for key, value in (entry | {k: v for k, v in optional.items() if v}).items() if value}
     consumed = [mount[key] for key in ("type", "source", "target", "read_only")]
     draft.add("volumes", entry, *consumed, volume["subpath"], volume["nocopy"], bind["create_host_path"])
     bind["propagation"].accept(
@@ -213,7 +249,7 @@ def _add_volume(draft: ManifestDraft, mount: ComposeSetting, fields: Fields) -> 
         "nested mounts"
     )
     mount["consistency"].mark_no_effect("this setting has no effect on Linux")
-    if "hostPath" in fields:
+    if "hostPath" in entry:
         bind["selinux"].mark_different(
             "host paths are not relabeled; on nodes with SELinux, run `chcon -R -t container_file_t PATH`"
         )
@@ -231,11 +267,9 @@ def _read_shared(mount: ComposeSetting, fields: Fields) -> bool:
         extension.reject("must be a mapping such as {shared: true}")
     elif shared and not isinstance(shared.value, bool):
         shared.reject("must be true or false")
-    elif fields.get("persistent"):
+    elif fields.get("persistent") or _is_drive(fields):
         shared.accept("`shared: true` allows multiple tasks to write to the volume")
         return bool(shared.value)
     else:
-        shared.mark_no_effect(
-            "this setting has no effect, because it only applies to persistent volumes that the cluster manages"
-        )
+        shared.mark_no_effect("this setting has no effect, because it only applies to named and anonymous volumes")
     return False

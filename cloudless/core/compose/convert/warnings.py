@@ -1,17 +1,14 @@
-"""Warn about unexpected effects of deploying a Compose project, such as data loss in a database without a volume."""
+"""Warn about unexpected effects of deploying a Compose project, such as a service that is never restarted."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_values
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.volumes.database_server_identity import may_start_server
 
-_DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|influxdb|couchdb|neo4j|cassandra)([:@].*)?")
-"""Database images that declare a data volume, which Compose preserves across updates even if the file omits it."""
 _TASKS = re.compile(r"(?<![\w.])tasks\.([\w-]+)")
 
 
@@ -32,9 +29,6 @@ def list_warnings(
             "these services will not restart after a crash or reboot (the Compose default): "
             f"{', '.join(never_restarted)}; set `restart: unless-stopped` to restart them automatically"
         )
-    if names := [service for service, draft in drafts.items() if _is_database_without_volume(draft, awaited)]:
-        subject = "service {} has no volume, so its" if len(names) == 1 else "services {} have no volume, so their"
-        yield f"{subject.format(', '.join(names))} data is lost on every update; add a named volume"
     if names := [name for name, draft in drafts.items() if draft.spec.get("internalOnly") and draft["ports"].value]:
         yield (
             f"the `ports` of service {', '.join(names)} are not published, because all of its networks are internal; "
@@ -51,37 +45,8 @@ def list_warnings(
             "receive what the services write, unless you use --bind-mounts on a node"
         )
     yield from _list_task_lookups(drafts)
-    yield from _list_dropped_mounts(drafts)
     for key in unused_ignores:
         yield f"the option --ignore {key} does not match any setting in the project"
-
-
-def _list_dropped_mounts(drafts: Mapping[str, ManifestDraft]) -> Iterator[str]:
-    for service, draft in drafts.items():
-        for field in ("secrets", "volumes"):
-            if dropped := sorted(_collect_names(draft.replaced.get(field)) - _collect_names(draft.spec.get(field))):
-                yield (
-                    f"`x-cloudless.{field}` replaces all {field} of service {service}, so the service does not get "
-                    f"{', '.join(dropped)}; add each one that it needs to that list"
-                )
-
-
-def _collect_names(items: object) -> set[str]:
-    entries = items if isinstance(items, list) else []
-    return {str(entry.get("name") if isinstance(entry, dict) else entry) for entry in entries}
-
-
-def _is_database_without_volume(draft: ManifestDraft, awaited: Collection[str]) -> bool:
-    has_volume = not all(mount.get("read_only") for mount in draft.service.value.get("volumes", ()))
-    if has_volume or not _DATABASE.fullmatch(str(draft.spec["image"])):
-        return False
-    entrypoint, command = draft["entrypoint"].value or (), draft["command"].value or ()
-    if may_start_server(entrypoint, command):
-        return True
-    program = (*entrypoint, *command)[0]
-    is_job = draft.spec.get("schedule") or draft.name in awaited
-    is_wrapper = program.endswith(".sh") and not is_job
-    return is_wrapper or program in ("couchdb", "neo4j", "cassandra")
 
 
 def _is_renamed(draft: ManifestDraft) -> bool:

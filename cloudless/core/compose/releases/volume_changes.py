@@ -80,7 +80,7 @@ def _describe_node_change(existing: WorkloadRecord, restored: WorkloadRecord) ->
     old, new = (record.spec.placement.node_selector.get(NODE_LABEL) for record in (existing, restored))
     before = _map_mounts(existing)
     for path, volume in sorted(_map_mounts(restored).items()) if old and new and old != new else ():
-        if path in before and (volume.host_path or volume.volume_name) and not volume.network_drive:
+        if path in before and (volume.host_path or volume.custom_volume_name) and not volume.network_drive:
             service = f"service {get_service_name(restored)}"
             yield f"{service} would use the data at {path} from node {new} instead of node {old}"
 
@@ -119,7 +119,7 @@ def _describe_source(workload: str, volume: Volume | None) -> str:
     if volume.host_path:
         source = f"host path {volume.host_path}"
     elif volume.on_drive:
-        source = f"Docker volume {volume.volume_name or volume.driver_options.get('device') or volume.name}"
+        source = f"Docker volume {volume.custom_volume_name or volume.driver_options.get('device') or volume.name}"
     else:
         source = f"volume {build_volume_name(workload, volume, 0)}"
     return f"{source} (subpath {volume.sub_path})" if volume.sub_path else source

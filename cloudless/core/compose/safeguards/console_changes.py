@@ -19,9 +19,6 @@ from cloudless.core.manifest import parse_manifest
 from cloudless.core.model import Volume
 from cloudless.errors import Conflict
 
-CONFIRMED_KINDS = (RiskKind.CONCURRENT_RELEASE, RiskKind.NEW_DIRECTORY, RiskKind.DETACHED_DATA)
-"""The risks that need a confirmation in the console even without `confirmRisks`."""
-
 
 def require_services(facts: SafeguardFacts) -> None:
     if not facts.services:
@@ -68,7 +65,7 @@ def find_removed_mounts(facts: SafeguardFacts) -> Iterator[Risk]:
         kept = {(mount.mount_path, _locate(after.name, mount)) for mount in after.spec.volumes}
         for mount in deployed[after.name].spec.volumes if after.name in deployed else ():
             source = _locate(after.name, mount)
-            is_on_host = mount.volume_name or (mount.host_path and not is_system_path(mount.host_path))
+            is_on_host = mount.custom_volume_name or (mount.host_path and not is_system_path(mount.host_path))
             if (source in existing or is_on_host) and (mount.mount_path, source) not in kept:
                 yield Risk(
                     RiskKind.DETACHED_DATA,
@@ -80,4 +77,4 @@ def find_removed_mounts(facts: SafeguardFacts) -> Iterator[Risk]:
 
 def _locate(workload: str, mount: Volume) -> str:
     own = f"{workload}.{mount.name}" if mount.persistent else ""
-    return mount.host_path or mount.volume_name or mount.claim or own
+    return mount.host_path or mount.custom_volume_name or mount.claim or own

@@ -116,7 +116,7 @@ class ServiceLayout:
         if mount.host_path:
             return Storage(StorageKind.HOST_PATH, mount.host_path)
         if mount.on_drive:
-            return Storage(StorageKind.DOCKER_VOLUME, mount.volume_name or mount.name)
+            return Storage(StorageKind.DOCKER_VOLUME, mount.custom_volume_name or mount.name)
         return Storage(StorageKind.VOLUME, build_volume_name(self.workload, mount, 0))
 
 

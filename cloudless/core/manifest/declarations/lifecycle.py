@@ -311,7 +311,8 @@ HEALTH = (
         "lost_after_s",
         _MONTH,
         "How long to wait before replacing the tasks of an unreachable node. If it is 0, the tasks are replaced "
-        "immediately. It also applies if Docker fails on a node, with a minimum of 30 seconds.",
+        "immediately. It also applies if Docker fails on a node, with a minimum of 30 seconds. A value above 0 "
+        "also lets a task start on another node without its [image volume](storage.md#image-volumes).",
         written=always,
     ),
     Field(

@@ -31,7 +31,8 @@ _SCHEDULE = Record(
             "timeZone",
             "time_zone",
             Custom(runs.read_time_zone, TEXT),
-            "The IANA time zone of the cron expression, such as `Europe/Berlin`. The default is UTC.",
+            "The IANA time zone of the cron expression, such as `Europe/Berlin`. The default is the "
+            "[zone in the variable `TZ`](releases.md#schedules), or else UTC.",
         ),
         Field(
             "overlap",

@@ -61,6 +61,12 @@ class Volume(Evolving):
         return bool(self.network_drive or self.driver or self.volume_name)
 
     @property
+    def custom_volume_name(self) -> str:
+        """The `volume_name`, unless it only repeats the name that is generated for a shared volume with a driver."""
+        is_generated = self.volume_name.startswith("cloudless_") and self.volume_name.endswith(f".{self.name}")
+        return "" if self.driver and is_generated else self.volume_name
+
+    @property
     def exclusive(self) -> bool:
         """Whether this is a persistent volume that only one task may use at a time. If so, a slot's next task must wait
         until the previous task has exited.
@@ -186,8 +192,9 @@ class VolumeRecord(Record):
     `chosen_at_ms` is when a user first replaced the data on purpose, or 0 if the data may have started empty.
     `evacuated_at_ms` has the times at which the volume recently left nodes because of a fault, keyed by node ID.
 
-    Two fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
-    volume contains. `replaced_id` is the directory that was left on another node when this volume was created empty.
+    Three fields apply only to image volumes (`core.volumes.image_volumes`). `database` is the kind of database that the
+    volume contains. `has_data` means that its agent has reported files in it. `replaced_id` is the directory that was
+    left on another node when this volume was created empty.
     """
 
     namespace: str
@@ -199,6 +206,7 @@ class VolumeRecord(Record):
     released_at_ms: int = 0
     move: VolumeMove | None = None
     database: str = ""
+    has_data: bool = False
     replaced_id: str = ""
     restore: VolumeRestore | None = None
     protection: VolumeProtection | None = None

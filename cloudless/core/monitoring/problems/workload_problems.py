@@ -43,7 +43,7 @@ from cloudless.core.orchestration.slot_selection import choose_slots, vacant_slo
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, build_task_inventory, tasks_of
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN, STABLE_MS, is_crash_looping
 from cloudless.core.orchestration.volumes.database_conflicts import find_second_server
-from cloudless.core.orchestration.volumes.image_volumes import has_database
+from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys.evacuations import describe_runtime_move
@@ -476,7 +476,7 @@ class WorkloadAnalysis:
     def _list_volumes(self, slot: Slot) -> list[VolumeRecord]:
         """Return the volumes that bind a slot to a node.
 
-        An image volume without a database does so only while its node is reachable and still has the disk.
+        A disposable image volume does so only while its node is reachable and still has the disk.
         """
         namespace, name = self._record.namespace, self._record.name
         names = [build_volume_name(name, mount, slot.number) for mount in self._record.spec.volumes if mount.persistent]
@@ -485,7 +485,7 @@ class WorkloadAnalysis:
         if image_volume is not None:
             record = image_volume.record
             is_reachable = not self._is_lost(record) and self._view.nodes[record.node_id].reachable
-            records += [record] if is_reachable or has_database(self._view, namespace, name, slot.number) else []
+            records += [record] if is_reachable or has_lasting_data(self._view, self._record, slot.number) else []
         return [record for record in records if record.node_id]
 
     def _is_lost(self, volume: VolumeRecord) -> bool:

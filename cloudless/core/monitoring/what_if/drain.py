@@ -16,6 +16,7 @@ from cloudless.core.monitoring.what_if.dry_run import DryRun
 from cloudless.core.monitoring.what_if.task_outcomes import build_outcome, find_stop_reason, list_unavailable_workloads
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data
 from cloudless.core.standbys.evacuation_causes import EvacuationCause, find_evacuation
 from cloudless.core.standbys.evacuations import Evacuation, plan_evacuation
 from cloudless.core.standbys.groups import list_protected_groups
@@ -151,7 +152,8 @@ def _describe_task(run: _DrainRun, task: TaskDesired) -> TaskOutcome:
 
 
 def _explain_obstacle(run: _DrainRun, task: TaskDesired) -> str:
-    volume_ids = {volume_id for mount, volume_id in task.volume_ids.items() if mount != IMAGE_VOLUME}
+    keeps_data = has_lasting_data(run.view, run.view.workloads[task.namespace, task.workload].record, task.slot)
+    volume_ids = {volume_id for mount, volume_id in task.volume_ids.items() if keeps_data or mount != IMAGE_VOLUME}
     for record in list_records(run.view, VolumeRecord) if volume_ids else ():
         if record.id in volume_ids and record.node_id == run.node_id:
             return f"volume {record.name} stays on node {run.node_id}"
@@ -179,5 +181,7 @@ def _warn_about_data(before: View, run: _DrainRun, outcome: TaskOutcome) -> Iter
         return
     if has_unmanaged_data(task._replace(observed=None)):
         yield f"{subject} leaves the data in its host paths on node {outcome.from_node_id}"
-    if (volume_id := task.desired.volume_ids.get(IMAGE_VOLUME)) and volume_id not in run.destinations:
+    volume_id, info = task.desired.volume_ids.get(IMAGE_VOLUME), before.nodes[outcome.from_node_id].info
+    has_data = info is not None and any(volume.id == volume_id and volume.has_data for volume in info.volumes)
+    if has_data and volume_id not in run.destinations:
         yield f"{subject} restarts with an empty volume, because its data stays on node {outcome.from_node_id}"

@@ -12,8 +12,10 @@ from cloudless.core.monitoring.loss_report import ENDS, MOVES, STOPS, STRANDED, 
 from cloudless.core.monitoring.what_if.dry_run import DryRun
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.task_inventory import tasks_of
+from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data
 from cloudless.core.orchestration.workload_planner import WorkloadPlan
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
 
@@ -85,7 +87,10 @@ def _describe_replacement(
 
 
 def _explain_wait(after: View, plan: WorkloadPlan, task: TaskDesired) -> str:
-    for volume in (volume for volume in task.spec.volumes if volume.persistent):
+    volumes = [volume for volume in task.spec.volumes if volume.persistent]
+    if has_lasting_data(after, after.workloads[task.namespace, task.workload].record, task.slot):
+        volumes.append(IMAGE_MOUNT)
+    for volume in volumes:
         stored = find_volume(after, task.namespace, build_volume_name(task.workload, volume, task.slot))
         if stored is not None and (node := after.nodes.get(stored.record.node_id)) is not None and not node.reachable:
             return f"volume {stored.record.name} is on node {node.id}"

@@ -18,7 +18,7 @@ from cloudless.core.orchestration.start_first.update_order import (
 )
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import Template
-from cloudless.core.orchestration.volumes.image_volumes import find_slot_binding, has_database
+from cloudless.core.orchestration.volumes.image_volumes import find_slot_binding, needs_single_writer
 from cloudless.core.scheduling import FreeCapacity, Placed, place
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.task_template import build_task_spec
@@ -36,7 +36,7 @@ def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapac
     if spec.rollout.strategy is RolloutStrategy.RECREATE:
         return "it uses the RECREATE strategy"
     old, rollout, is_global = tasks[0], effective_rollout(spec), spec.mode is WorkloadMode.PER_NODE
-    if is_global or has_database(view, record.namespace, record.name, old.desired.slot):
+    if is_global or needs_single_writer(view, record, old.desired.slot):
         rollout = without_surge(rollout)
     if rollout.available_least(len(tasks) if is_global else spec.replicas):
         return ""

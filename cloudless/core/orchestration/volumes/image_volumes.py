@@ -3,17 +3,18 @@ These volumes are called image volumes.
 
 ::
 
-    the node of the image volume                          without a database           with a database
+    the node of the image volume                          disposable volume            any other volume
     ────────────────────────────────────────────────────  ───────────────────────────  ───────────────────
     is available, cordoned or full                        the task runs there          the task runs there
     was shut down or rebooted recently                    the task waits               the task waits
-    is unreachable for less than `data_grace_s`           the task waits               the task waits
+    is unreachable for less than `lostAfter`              the task waits               the task waits
     is lost, removed or drained, or has a new disk        the task starts elsewhere    the task waits
     has a runtime failure or is under disk pressure       the task waits               the task waits
     is excluded by the placement or by another volume     the task starts elsewhere    the task waits
 
-A task that starts elsewhere gets an empty volume. The previous directory is not deleted and is listed as a copy.
-A protected volume is treated like a volume with a database.
+A volume is disposable if it has no files, or if its workload sets `lostAfter`. That field also has other purposes, so
+it never applies to a database or a protected volume. A task that starts elsewhere gets an empty volume. The previous
+directory is not deleted and is listed as a copy.
 """
 
 from __future__ import annotations
@@ -22,26 +23,27 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cloudless.core import feature_gates, keys
-from cloudless.core.model import ExecutorKind, VolumeRecord, WorkloadRecord
+from cloudless.core.model import ExecutorKind, HeldVolume, VolumeRecord, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.orchestration.node_downtime import node_downtime_s, return_grace_s
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.task_inventory import Occupant, tasks_of
 from cloudless.core.orchestration.task_transactions import Template
-from cloudless.core.orchestration.volumes.data_grace import data_grace_s
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import find_eviction_reason, find_static_obstacle
 from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
-from cloudless.core.tasks.image_volume_paths import find_enclosing_mount
+from cloudless.core.tasks.image_volume_paths import find_enclosing_mount, is_mounted
 from cloudless.core.versions import has_reached
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_versions import find_converted_volume, to_database_image
 from cloudless.core.volumes.image_volumes import (
     IMAGE_MOUNT,
     build_image_volume_name,
     find_image_volume_id,
+    is_replicated_service,
     keeps_image_volumes,
 )
-from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name
+from cloudless.core.volumes.names import IMAGE_VOLUME, build_volume_name, parse_name
 from cloudless.core.volumes.recovery_state import is_lost_node
 from cloudless.core.volumes.restore_state import describe_restore_action, has_unfinished_restore, is_switching
 from cloudless.core.volumes.standby_state import describe_switch_stop
@@ -65,12 +67,12 @@ For any other obstacle, such as a full disk, the task waits for the node.
 
 def plan_image_volume_records(view: View, record: WorkloadRecord, now_ms: int) -> tuple[Change, ...]:
     """Plan the store updates that record the volumes that agents have created for an image's `VOLUME` paths (image
-    volumes). The updates also record any databases that agents have detected in image volumes.
+    volumes). The updates also record the files and databases that agents have detected in image volumes.
     """
     if not _is_enabled(view, record):
         return ()
     newest = _list_newest_tasks(view, record)
-    changes = (_record_volume(view, newest[slot], now_ms) or _record_database(view, record, slot) for slot in newest)
+    changes = (_record_volume(view, newest[slot], now_ms) or _record_contents(view, record, slot) for slot in newest)
     return tuple(change for change in changes if change is not None)
 
 
@@ -98,7 +100,9 @@ def find_slot_binding(
     elif keys.volume(namespace, name) in view.quarantined:
         starts_empty = False
     elif copies := find_copies(view, namespace, name):
-        starts_empty = not any(copy.held.database for copy in copies)
+        starts_empty = all(_is_disposable(record, copy.held) for copy in copies)
+    elif record.spec.mode is WorkloadMode.PER_NODE:  # The task cannot use the volume of another node.
+        return declared
     else:
         return replace(declared, wait_reason=declared.wait_reason or _explain_restore_wait(view, record, slot, name))
     if not starts_empty:
@@ -112,7 +116,37 @@ def find_slot_binding(
 def has_database(view: View, namespace: str, workload: str, slot: int) -> bool:
     """Return whether a replica stores a database in the volume for its image's `VOLUME` paths."""
     stored = find_volume(view, namespace, build_image_volume_name(workload, slot))
-    return stored is not None and bool(stored.record.node_id and _find_database(view, stored.record))
+    return stored is not None and bool(stored.record.node_id and _with_reported_contents(view, stored.record).database)
+
+
+def has_lasting_data(view: View, record: WorkloadRecord, slot: int) -> bool:
+    """Return whether a replica's image volume has data that the replica must never start without."""
+    stored = find_volume(view, record.namespace, build_image_volume_name(record.name, slot))
+    if stored is None or not stored.record.node_id:
+        return False
+    return not _is_disposable(record, _with_reported_contents(view, stored.record))
+
+
+def needs_single_writer(view: View, record: WorkloadRecord, slot: int) -> bool:
+    """Return whether a task must stop before its replacement uses their image volume.
+
+    A Compose service starts its new task first only on request. A manifest does so by default, and therefore needs
+    `rollout.overlapVolumes`, as for a persistent volume.
+    """
+    if is_replicated_service(record) or record.spec.rollout.overlap_volumes:
+        return has_database(view, record.namespace, record.name, slot)
+    return has_lasting_data(view, record, slot)
+
+
+def map_image_volume_nodes(view: View, record: WorkloadRecord) -> dict[int, str]:
+    """Return the node that stores the image volume of each of a workload's slots."""
+    volumes = (stored.record for stored in list_stored_volumes(view, record.namespace) if stored.record.node_id)
+    return {
+        name.slot: volume.node_id
+        for volume in (volumes if _is_enabled(view, record) else ())
+        if (name := parse_name(volume.name)) is not None and name.slot is not None
+        if (name.workload, name.volume) == (record.name, IMAGE_VOLUME)
+    }
 
 
 def find_lost_image_volume(view: View, occupant: Occupant) -> str:
@@ -147,7 +181,7 @@ def find_previous_node(view: View, record: WorkloadRecord, template: Template, s
 
     This data is not in a recorded volume, so the node is only a preference.
     """
-    if binding.place is not None or not keeps_image_volumes(record):
+    if binding.place is not None or not keeps_image_volumes(record, feature_level_of(view)):
         return ""
     previous = _list_newest_tasks(view, record).get(slot)
     return (
@@ -207,9 +241,12 @@ def _explain_restore_wait(view: View, record: WorkloadRecord, slot: int, name: s
 
 
 def _may_need_previous_data(view: View, record: WorkloadRecord, template: Template, previous: Task) -> bool:
-    """Return whether a new task of a Compose service may need data from the task that it replaces. The data is in the
+    """Return whether a new task may need data from the task that it replaces. The data is in the
     old container or its volumes.
     """
+    if not is_replicated_service(record):  # Only a volume that the agent has not reported yet can have its data.
+        paths = previous.observed.declared_paths if previous.observed is not None else ()
+        return any(not is_mounted(previous.desired.spec, path) for path in paths)
     if not _is_enabled(view, record) or template.generation == record.resumed_generation:
         return True
     if previous.wanted and previous.ended:  # The task has failed, possibly because of its node.
@@ -223,14 +260,15 @@ def may_have_image_volumes(view: View, record: WorkloadRecord) -> bool:
     """Return whether a task may store data in the `VOLUME` paths of its image. Moving the task would leave that data
     behind.
     """
-    if not keeps_image_volumes(record):
+    if not keeps_image_volumes(record, feature_level_of(view)):
         return False
     tasks = tasks_of(view, record.namespace, record.name)
     return not _is_enabled(view, record) or any(find_image_volume_id(task.desired) for task in tasks)
 
 
 def _is_enabled(view: View, record: WorkloadRecord) -> bool:
-    return keeps_image_volumes(record) and has_reached(feature_level_of(view), feature_gates.IMAGE_VOLUMES)
+    level = feature_level_of(view)
+    return keeps_image_volumes(record, level) and has_reached(level, feature_gates.IMAGE_VOLUMES)
 
 
 def _list_newest_tasks(view: View, record: WorkloadRecord) -> dict[int, Task]:
@@ -253,7 +291,7 @@ def _starts_with_empty_volume(
     """Return whether a replica's next task must start with a new, empty volume for its image's `VOLUME` paths. This
     happens if the task cannot run on the node that stores the existing volume.
     """
-    if not volume.node_id or find_move(volume) is not None or _find_database(view, volume):
+    if not volume.node_id or find_move(volume) is not None or has_lasting_data(view, record, slot):
         return False
     if volume.protection is not None or has_unfinished_restore(volume) or is_lost_node(volume.node_id):
         return False
@@ -262,8 +300,7 @@ def _starts_with_empty_volume(
     absent_s = node_downtime_s(view, volume.node_id, unreachable_s)
     node = view.nodes.get(volume.node_id)
     if absent_s is not None or node is None or node.info is None:
-        wait_s = max(record.spec.lost_after_s, return_grace_s(node), data_grace_s(view, record, slot, volume.node_id))
-        return absent_s is not None and absent_s >= wait_s
+        return absent_s is not None and absent_s >= max(record.spec.lost_after_s, return_grace_s(node))
     return node.info.agent_id != volume.agent_id or _excludes(node, record, template)
 
 
@@ -275,14 +312,21 @@ def _excludes(node: Node, record: WorkloadRecord, template: Template) -> bool:
     )
 
 
-def _find_database(view: View, volume: VolumeRecord) -> str:
-    """Return the kind of database that a volume contains, or "" if it contains none.
+def _is_disposable(record: WorkloadRecord, volume: VolumeRecord | HeldVolume) -> bool:
+    return not volume.database and (not volume.has_data or record.spec.lost_after_s > 0)
 
-    The agent's report takes precedence. The volume record is used if the agent does not list the volume.
+
+def _with_reported_contents(view: View, volume: VolumeRecord) -> VolumeRecord:
+    """Return a volume's record with the contents that its agent reports, if the agent lists the volume.
+
+    `has_data` is never reset, because an agent that has restarted reports a volume before it has scanned it.
     """
     node = view.nodes.get(volume.node_id)
     reported = node.info.volumes if node is not None and node.info is not None else ()
-    return next((entry.database for entry in reported if entry.id == volume.id), volume.database)
+    held = next((entry for entry in reported if entry.id == volume.id), None)
+    if held is None:
+        return volume
+    return replace(volume, database=held.database, has_data=volume.has_data or held.has_data)
 
 
 def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
@@ -305,6 +349,7 @@ def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
         node_id=copy.node_id,
         agent_id=copy.agent_id,
         database=copy.held.database,
+        has_data=copy.held.has_data and has_reached(feature_level_of(view), feature_gates.SAFE_DEFAULTS),
         created_at_ms=monotonic_timestamp_ms(view, namespace, name, stored, now_ms),
         released_at_ms=0,
         chosen_at_ms=0,
@@ -324,14 +369,19 @@ def _record_volume(view: View, task: Task, now_ms: int) -> Change | None:
     )
 
 
-def _record_database(view: View, record: WorkloadRecord, slot: int) -> Change | None:
-    """Store the detected database type in the volume record. The record remains available after the node is removed."""
+def _record_contents(view: View, record: WorkloadRecord, slot: int) -> Change | None:
+    """Store the detected contents in the volume record, which remains available after the node is removed."""
     stored = find_volume(view, record.namespace, build_image_volume_name(record.name, slot))
-    if stored is None or (database := _find_database(view, stored.record)) == stored.record.database:
+    if stored is None:
         return None
-    key = keys.volume(record.namespace, stored.record.name)
+    updated = _with_reported_contents(view, stored.record)
+    if not has_reached(feature_level_of(view), feature_gates.SAFE_DEFAULTS):
+        updated = replace(updated, has_data=stored.record.has_data)
+    if updated == stored.record:
+        return None
+    key = keys.volume(record.namespace, updated.name)
     return Change(
-        puts=(PutRecord(key, replace(stored.record, database=database)),),
+        puts=(PutRecord(key, updated),),
         preconditions=(Precondition(key, stored.mod_revision),),
-        reason=f"volume {stored.record.name} contains {database or 'no database'}",
+        reason=f"volume {updated.name} contains {updated.database or 'no database'}",
     )

@@ -82,7 +82,7 @@ def dig(spec, field):
         (
             "ports: ['127.0.0.1:80:80', '80:80', '[::]:80:80', '81:80']",
             "ports",
-            [{"name": "tcp-80", "containerPort": 80, "publish": 80, "hostPort": 81}],
+            [{"name": "tcp-80", "containerPort": 80, "publish": 80, "hostPort": 81, "publishAddress": "0.0.0.0"}],
         ),
         ("cpu_quota: 25000\n    cpu_period: 50000", "resources.limits.cpu", "500m"),
         ("healthcheck: {interval: 5s}", "readinessProbe", {"image": {}, "period": 5}),
@@ -238,11 +238,10 @@ def test_services_keep_their_names_and_networks_and_start_in_order(convert):
     ]
     assert made["db"]["readinessProbe"] == {"image": {}}
     assert made.needs.restarts == {"Web_App": ["db"]}
-    restart_warning, volume_warning = made.conversion.warnings
+    (restart_warning,) = made.conversion.warnings
     assert restart_warning.startswith(
         "these services will not restart after a crash or reboot (the Compose default): Web_App, db"
     )
-    assert volume_warning.startswith("service db has no volume")
 
 
 def test_two_services_that_would_have_one_name_are_refused(convert):
@@ -317,8 +316,13 @@ def test_secrets_and_configs_are_stored_apart_from_the_manifests(convert, monkey
     assert "hush-hush" not in repr(made.conversion)
 
 
-@pytest.mark.parametrize(("kept", "is_dropped"), [("", True), (", password", False)])
-def test_a_secret_that_the_extension_drops_is_reported(convert, kept, is_dropped):
-    service = f"secrets: [password]\n    x-cloudless: {{secrets: [{{name: token, env: TOKEN}}{kept}]}}"
-    made = convert(web(service, "secrets: {password: {external: true}}"))
-    assert any("does not get password;" in warning for warning in made.conversion.warnings) is is_dropped
+@pytest.mark.parametrize(
+    ("repeated", "expected"),
+    [
+        ("", [{"name": "password", "file": "password"}, {"name": "token", "env": "TOKEN"}]),
+        (", password", [{"name": "token", "env": "TOKEN"}, "password"]),
+    ],
+)
+def test_the_secrets_of_the_extension_are_added_to_those_of_the_service(convert, repeated, expected):
+    service = f"secrets: [password]\n    x-cloudless: {{secrets: [{{name: token, env: TOKEN}}{repeated}]}}"
+    assert convert(web(service, "secrets: {password: {external: true}}"))["web"]["secrets"] == expected

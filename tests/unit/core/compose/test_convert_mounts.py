@@ -165,7 +165,7 @@ def test_what_one_machine_has_keeps_its_service_there(convert, text):
 def test_a_network_drive_is_mounted_by_the_engine(convert):
     options = {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/export"}
     made = convert(web("'nas:/data'", rest=f"volumes: {{nas: {{driver_opts: {options}}}}}"))
-    assert mounts(made) == {"/data": {"driver": "local", "driverOptions": options, "shared": True}}
+    assert mounts(made) == {"/data": {"driver": "local", "driverOptions": options}}
 
 
 @pytest.mark.parametrize(

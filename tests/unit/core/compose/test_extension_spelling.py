@@ -1,7 +1,8 @@
-"""A misspelled `x-cloudless` causes a warning wherever the key is valid."""
+"""A misspelled `x-cloudless` is an error wherever the key is valid."""
 
 import pytest
 
+from cloudless.errors import InvalidSpec
 from tests.unit.core.compose.converting import Converted
 
 WEB = "services: {web: {image: a}}\n"
@@ -13,17 +14,30 @@ LEVELS = {
 }
 
 
-def list_warnings(tmp_path, text):
-    conversion = Converted(tmp_path, text).conversion
-    assert not conversion.rejected
-    return [warning.split(": ", 1)[1] for warning in conversion.warnings if "did you mean" in warning]
+def list_errors(tmp_path, text):
+    try:
+        assert not Converted(tmp_path, text).conversion.rejected
+    except InvalidSpec as error:
+        return [str(problem).split(": ", 1)[1] for problem in error.problems]
+    return []
 
 
 @pytest.mark.parametrize("path", LEVELS)
 @pytest.mark.parametrize("key", ["x-Cloudless", "x-cloudles", "x-cloudlesss", "x-couldless", "x-cloud_less"])
-def test_a_misspelling_is_reported_and_the_file_is_accepted(tmp_path, path, key):
-    expected = f"{path}: the settings in `KEY` are ignored; did you mean `x-cloudless`?"
-    assert list_warnings(tmp_path, LEVELS[path].replace("KEY", key)) == [expected.replace("KEY", key)]
+def test_a_misspelling_is_rejected(tmp_path, path, key):
+    expected = f"{path}: this key is unknown; did you mean `x-cloudless`? If it belongs to another tool, rename it"
+    assert list_errors(tmp_path, LEVELS[path].replace("KEY", key)) == [expected.replace("KEY", key)]
+
+
+@pytest.mark.parametrize(
+    ("text", "path"),
+    [
+        ("services: {web: {image: a, deploy: {x-cloudless: {replicas: 2}}}}", "services.web.deploy.x-cloudless"),
+        (WEB + "networks: {default: {x-cloudless: {shared: true}}}", "networks.default.x-cloudless"),
+    ],
+)
+def test_the_key_is_rejected_where_it_would_have_no_effect(tmp_path, text, path):
+    assert list(Converted(tmp_path, text).said("refused")) == [path]
 
 
 @pytest.mark.parametrize("text", LEVELS.values())
@@ -34,12 +48,12 @@ def test_a_wrong_prefix_is_rejected(tmp_path, text, key):
 
 @pytest.mark.parametrize("key", ["x-cloudless-defaults", "x-cloudless-db", "x-cloudflare", "x-serverless", "x-cloud"])
 def test_other_extensions_are_not_reported(tmp_path, key):
-    assert list_warnings(tmp_path, f"{WEB}{key}: {{a: 1}}") == []
+    assert list_errors(tmp_path, f"{WEB}{key}: {{a: 1}}") == []
 
 
 def test_a_key_that_holds_an_anchor_is_not_reported(tmp_path):
     text = "x-cloudless2: &two {replicas: 2}\nservices: {web: {image: a, x-cloudless: *two}}"
-    assert list_warnings(tmp_path, text) == []
+    assert list_errors(tmp_path, text) == []
 
 
 @pytest.mark.parametrize(
@@ -52,4 +66,4 @@ def test_a_key_that_holds_an_anchor_is_not_reported(tmp_path):
 )
 def test_an_inherited_misspelling_is_reported_once(tmp_path, text):
     (tmp_path / "base.yaml").write_text("services: {web: {image: a, x-Cloudless: {}}}")
-    assert len(list_warnings(tmp_path, text)) == 1
+    assert len(list_errors(tmp_path, text)) == 1

@@ -9,6 +9,7 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, Rollout, RolloutStrategy, TaskState
+from cloudless.core.orchestration import plan_workload
 from cloudless.core.orchestration.task_reaper import plan_reap
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.volumes.drive_fencing import MARGIN_S
@@ -16,6 +17,7 @@ from cloudless.core.volumes.lifecycle_operations import delete, release
 from cloudless.core.volumes.network_drive_volumes import list_drive_volumes
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict
+from tests.harness.builders import build_workload
 from tests.unit.core.orchestration.drives_fixtures import DATA, GRACE_S, build_stage
 from tests.unit.core.orchestration.volumes_fixtures import text_of
 
@@ -46,6 +48,27 @@ def test_the_next_task_starts_elsewhere_when_stop_after_has_surely_ended_the_las
     silence(stage, old.desired.node_id, SURELY_S)
     stage.plan()
     assert stage.only().desired.node_id != old.desired.node_id
+
+
+@pytest.mark.parametrize(
+    ("command", "path", "waits"),
+    [("postgres", "/nas/db", True), ("postgres", "/nas/staging", False), ("pg_dump", "/nas/db", False)],
+)
+def test_the_database_of_another_workload_waits_until_the_first_has_stopped(command, path, waits):
+    stage = build_stage(command=("postgres", "v1"))
+    stage.cluster.add_workload(build_workload("zweb", command=(command,), volumes=(replace(DATA, host_path=path),)))
+
+    def is_waiting():
+        plan = plan_workload(stage.cluster.machine, "default", "zweb", stage.now_ms, stage.term, {})
+        assert not stage.cluster.commit(plan.changes)
+        return "a second database server would corrupt its data" in text_of(plan)
+
+    assert any([is_waiting(), is_waiting()]) is waits
+    stage.cluster.update_workload(replicas=0)
+    assert is_waiting() is waits
+    stage.go_on()
+    assert not is_waiting()
+    assert stage.cluster.machine.tasks_of("default", "zweb")
 
 
 def test_without_stop_after_only_a_user_can_let_the_next_task_start():

@@ -41,12 +41,13 @@ def listed(stage):
     return [(volume.id, volume.node_id, volume.state) for volume in list_volumes(stage.cluster.machine)]
 
 
-def test_only_lasting_compose_services_keep_their_paths():
+@pytest.mark.parametrize("level", ["0.14", "0.15"])
+def test_every_workload_except_a_one_off_command_keeps_its_paths(level):
     service = build_service()
-    assert keeps_image_volumes(service)
-    assert not keeps_image_volumes(build_service(labels={}))
-    assert not keeps_image_volumes(replace(service, annotations={ONE_OFF_ANNOTATION: "true"}))
-    assert not keeps_image_volumes(build_service(mode=WorkloadMode.PER_NODE))
+    assert keeps_image_volumes(service, level)
+    assert not keeps_image_volumes(replace(service, annotations={ONE_OFF_ANNOTATION: "true"}), level)
+    assert keeps_image_volumes(build_service(labels={}), level) is (level == "0.15")
+    assert keeps_image_volumes(build_service(mode=WorkloadMode.PER_NODE), level) is (level == "0.15")
 
 
 def test_a_reported_directory_is_recorded_without_restarting_the_task():
@@ -92,7 +93,7 @@ def test_an_update_waits_while_the_node_is_cordoned():
     assert any(f"node {node} stores the task's volume {NAME}, but the node" in line for line in plan.waiting)
 
 
-def test_without_a_database_the_task_leaves_a_lost_node_and_the_data_remains_as_a_copy():
+def test_without_files_the_task_leaves_a_lost_node_and_the_data_remains_as_a_copy():
     stage, node = deploy_with_data()
     stage.silence(node)
     stage.go_on()
@@ -140,7 +141,7 @@ def test_an_update_during_a_runtime_failure_waits_for_the_node_of_the_volume():
     assert (stage.versions(), place_of(stage)) == ({"v2": 1}, (node, "first"))
 
 
-def test_a_drain_moves_a_task_without_a_database_during_a_runtime_failure():
+def test_a_drain_moves_a_task_without_files_during_a_runtime_failure():
     stage, node = deploy_with_data()
     break_runtime(stage, node)
     stage.cluster.set_node_spec(node, draining=True)

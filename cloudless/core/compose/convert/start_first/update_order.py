@@ -50,4 +50,9 @@ def _find_conflict(draft: ManifestDraft) -> str:
         return "both tasks would listen on the same ports of the node that stores the service's volumes"
     argv = (*draft.spec.get("command", ()), *draft.spec.get("args", ()))
     is_database = starts_database_server(str(draft.spec.get("image", "")), argv)
-    return "two database servers must not use the same data" if is_database else ""
+    if is_database:
+        return "two database servers must not use the same data"
+    drives = (mount for mount in draft.spec["volumes"] if mount.get("driver") or mount.get("volumeName"))
+    return (
+        "" if all(mount.get("shared") for mount in drives) else "its network drive is not mounted with `shared: true`"
+    )

@@ -1,0 +1,62 @@
+"""Prevent the database servers of two workloads from writing to the same network drive.
+
+`drive_fencing` covers the tasks of one workload. Of two workloads, the older one has priority, so that their tasks
+cannot start at the same moment. It still waits while a task of the newer workload may be writing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from cloudless.core.model import TaskSpec, WorkloadRecord, WorkloadSpec
+from cloudless.core.state.cluster_view import View
+from cloudless.core.tasks.network_drives import fill_slot
+from cloudless.core.text.qualified_names import qualified
+from cloudless.core.volumes.database_server_identity import list_servers
+from cloudless.core.volumes.writers import blocks_move
+
+
+def identify_drive(driver_options: Mapping[str, str]) -> str:
+    """Return the server and path that the options of a volume driver refer to, or "" if they have no `device`."""
+    device = str(driver_options.get("device", ""))
+    addresses = (flag for flag in str(driver_options.get("o", "")).split(",") if flag.startswith("addr="))
+    address = next(addresses, "").removeprefix("addr=") if device.startswith(":") else ""
+    return f"{address}{device.rstrip('/')}"
+
+
+def describe_other_server(view: View, record: WorkloadRecord, spec: TaskSpec, slot: int) -> str:
+    """Return why a new task must wait for the database server of another workload, or ""."""
+    own = _map_drives(spec, slot)
+    if not own:
+        return ""
+    ref = record.namespace, record.name
+    writers = [
+        (task.desired.namespace, task.desired.workload, _map_drives(task.desired.spec, task.desired.slot))
+        for _, task in sorted(view.tasks.items())
+        if blocks_move(task) and not task.desired.given_up
+    ]
+    for other_ref in sorted(view.workloads):
+        other = view.workloads[other_ref].record
+        is_older = (other.created_at_ms, other_ref) < (record.created_at_ms, ref)
+        if is_older and other.spec.replicas and not other.deleted_at_ms:
+            writers.append((*other_ref, _map_drives(other.spec, 0)))
+    for namespace, workload, drives in writers:
+        for server, drive in sorted(own.keys() & drives.keys()):
+            if (namespace, workload) != ref and not (own[server, drive] and drives[server, drive]):
+                return (
+                    f"workload {qualified(namespace, workload)} uses the network drive {drive}, and a second "
+                    "database server would corrupt its data; stop that workload, or use another directory"
+                )
+    return ""
+
+
+def _map_drives(spec: TaskSpec | WorkloadSpec, slot: int) -> dict[tuple[str, str], bool]:
+    """Return whether the mount is shared, for each pair of a database server and a writable network drive."""
+    volumes = [fill_slot(volume, slot) for volume in spec.volumes if volume.on_drive and not volume.read_only]
+    servers = list_servers(spec.image, (*spec.command, *spec.args)) if volumes else ()
+    return {
+        (server, drive): volume.shared
+        for volume in volumes
+        if (drive := volume.host_path or identify_drive(volume.driver_options))
+        for server in sorted(servers)
+    }
