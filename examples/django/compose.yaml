@@ -3,7 +3,6 @@
 #
 #   curl https://DOMAIN/ -d text=hello   # Add a note. The worker then counts its words.
 #   curl https://DOMAIN/                 # List the notes.
-x-cloudless: {confirmRisks: true}
 x-app: &app
   build: .
   restart: unless-stopped

@@ -1,7 +1,6 @@
 # Gitea with SQLite, and Git over SSH on port 2222. Set DOMAIN in .env. After `cloudless up`, create your account:
 #
 #   cloudless compose exec -u git gitea gitea admin user create --admin --username NAME --email EMAIL --random-password
-x-cloudless: {confirmRisks: true}
 services:
   gitea:
     image: gitea/gitea:1.25

@@ -1,6 +1,5 @@
 # The MQTT broker Mosquitto with the user "app". Set PASSWORD in .env.
 # Port 1883 is not encrypted, so allow it only from a private network.
-x-cloudless: {confirmRisks: true}
 services:
   mosquitto:
     image: eclipse-mosquitto:2

@@ -1,6 +1,5 @@
 # Node-RED. Its editor has no login and can run any code, so the route accepts only your own address.
 # Set DOMAIN and ALLOW_FROM, an IP address or a CIDR range, in .env.
-x-cloudless: {confirmRisks: true}
 services:
   node-red:
     image: nodered/node-red:4.1

@@ -2,7 +2,6 @@
 # Port 5672 is not encrypted, so allow it only from a private network.
 #
 # RabbitMQ stores its queues under its host name, which cloudless keeps. With Docker Compose, also set `hostname`.
-x-cloudless: {confirmRisks: true}
 services:
   rabbitmq:
     image: rabbitmq:3

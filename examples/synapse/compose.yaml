@@ -9,7 +9,6 @@
 # Then run `cloudless up`, and create your account:
 #
 #   cloudless compose exec synapse register_new_matrix_user -c /data/homeserver.yaml
-x-cloudless: {confirmRisks: true}
 services:
   synapse:
     image: matrixdotorg/synapse:latest

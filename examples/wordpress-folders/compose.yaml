@@ -1,6 +1,5 @@
 # WordPress with MariaDB, with relative paths instead of named volumes. Set DOMAIN, PASSWORD and ROOT_PASSWORD in .env.
 # Open the site right after `cloudless up`, because its first visitor chooses the admin account.
-x-cloudless: {confirmRisks: true}
 services:
   wordpress:
     image: wordpress:6

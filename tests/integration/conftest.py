@@ -47,7 +47,7 @@ def shell(
     project = request.node.name.split("_")[1]
     shell = open_shell(cluster, docker_daemon, tmp_path / project)
     yield shell
-    shell.compose("-p", project, "down", "-v")
+    shell.compose("-p", project, "down", "-v", "--yes")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -82,7 +82,7 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
 
     assert "kept volume db-data" in shell.compose("down").stderr
     assert shell.volumes() == ["db-data"]
-    shell.compose("down", "-v")
+    shell.compose("down", "-v", "--yes")
     assert shell.volumes() == []
 
 

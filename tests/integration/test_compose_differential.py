@@ -140,7 +140,7 @@ def test_lifecycle_keeps_what_docker_compose_keeps(sides):
                 ("update", up(version="2"), NAMED | ANONYMOUS),
                 ("recreate", up("--force-recreate", version="2"), NAMED | ANONYMOUS),
                 ("down-up", down_and_up, NAMED),
-                ("renew", up("-V", version="3"), NAMED),
+                ("renew", up("-V", "--yes", version="3"), NAMED),
             ],
         )
     )

@@ -17,7 +17,7 @@ def write(shell, *mounts, name="app", source=None):
     # Without the inactive service, the project would look like an earlier test's project in a renamed directory.
     inactive = {f"only-{shell.folder.name}": {"image": IMAGE, "profiles": ["unused"]}}
     document = {"services": {name: service | {"volumes": list(mounts)}} | inactive, "volumes": {"db": None}}
-    shell.write("compose.yaml", yaml.safe_dump(document | {"x-cloudless": {"confirmRisks": True}}))
+    shell.write("compose.yaml", yaml.safe_dump(document))
 
 
 def follow_advice(shell, *options):

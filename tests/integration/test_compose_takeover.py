@@ -50,7 +50,7 @@ def test_blog_moves_in_with_its_data_and_back_if_it_fails(shell):
     assert {"blog_data", "blog_logs"} <= set(shell.docker("volume", "ls", "-q").split())
     assert "cloudless-reader" not in shell.docker("ps", "-a") + shell.docker("images")
 
-    shell.compose("down", "-v")
+    shell.compose("down", "-v", "--yes")
     assert [name.rpartition("-")[0] for name in shell.volumes()] == ["dir-files"]
     assert "Docker on this machine" not in shell.compose("up", "-d").stderr
 

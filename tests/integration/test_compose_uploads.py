@@ -23,7 +23,6 @@ SITE = f"""
       db: {{image: {IMAGE}, command: sleep 999, restart: always, {QUICK}, volumes: ["./db:/db"]}}
 """
 BUILT = f"""
-    x-cloudless: {{confirmRisks: true}}
     services:
       web: {{
         build: ., command: sleep 999, restart: always, {QUICK}, environment: [MODE],

@@ -2,6 +2,7 @@
 
 import re
 import signal
+import subprocess
 
 import pytest
 
@@ -55,11 +56,11 @@ def test_generated_files_are_downloaded_and_their_edits_are_deployed(shell):
     assert (shell.folder / "files/keys/key").read_text() == "rotated\n"
 
     (shell.folder / "files/app.conf").unlink()
-    shell.compose("up", "-d")
+    shell.compose("up", "-d", "--accept=deleted-files")
     assert shell.compose("exec", "app", "cat", "/data/app.conf").stdout == "edited\n"
 
 
-def test_uploads_that_another_checkout_lacks_are_named_before_they_are_deleted(shell):
+def test_uploads_that_another_checkout_lacks_are_deleted_only_after_a_confirmation(shell):
     shell.write("data/db.sqlite3", "SQLite format 3\0rows")
     shell.write("data/photo.png", "photo")
     shell.write("data/settings.json", "{}")
@@ -70,10 +71,35 @@ def test_uploads_that_another_checkout_lacks_are_named_before_they_are_deleted(s
     shell.compose("up", "-d")
     for name in ("db.sqlite3", "photo.png"):
         (shell.folder / "data" / name).unlink()
-    for message in (shell.compose("plan", code=1).stderr, shell.compose("up", "-d").stderr):
+    for message in (shell.compose("plan", code=1).stderr, shell.compose("up", "-d", "--yes", code=5).stderr):
         assert "will be deleted from volume dir-data" in message
         assert [line.strip() for line in message.splitlines() if line.startswith("    ")] == ["photo.png"]
+        assert "add --accept deleted-files" in message
+    assert "photo.png" in shell.compose("exec", "app", "ls", "/data").stdout
+    shell.compose("up", "-d", "--accept=deleted-files")
     assert shell.compose("exec", "app", "ls", "/data").stdout.split() == ["db.sqlite3", "settings.json"]
+
+
+def test_tracked_files_and_rebuilt_assets_are_deleted_without_a_question(shell):
+    def commit():
+        identity = ("-c", "user.name=test", "-c", "user.email=test@example.com")
+        for words in (("init", "-q"), ("add", "--all"), ("commit", "-qm", "change")):
+            subprocess.run(["git", *identity, *words], cwd=shell.folder, check=True)
+
+    shell.write(".gitignore", "*.js")
+    shell.write("site/old.php", "old")
+    shell.write("site/app.1.js", "1")
+    shell.write(
+        "compose.yaml",
+        f"services: {{app: {{image: '{IMAGE}', command: sleep 999, volumes: ['./site:/site'], {QUICK}}}}}",
+    )
+    commit()
+    shell.compose("up", "-d")
+    (shell.folder / "site/old.php").unlink()
+    (shell.folder / "site/app.1.js").rename(shell.folder / "site/app.2.js")
+    commit()
+    shell.compose("up", "-d")
+    assert shell.compose("exec", "app", "ls", "/site").stdout.split() == ["app.2.js"]
 
 
 def test_volumes_follow_their_name_and_anonymous_volumes_are_renewed(shell):
@@ -85,14 +111,14 @@ def test_volumes_follow_their_name_and_anonymous_volumes_are_renewed(shell):
 
     deploy("db", "app_prod")
     shell.compose("exec", "db", "touch", "/data/rows", "/cache/page")
-    assert deploy("db", "app_test") == ["/cache/page"]
-    assert deploy("pgdata", "app_prod") == ["/data/rows", "/cache/page"]
-    assert deploy("pgdata", "app_prod", "-V") == ["/data/rows"]
+    assert deploy("db", "app_test", "--accept=empty-volume") == ["/cache/page"]
+    assert deploy("pgdata", "app_prod", "--accept=empty-volume") == ["/data/rows", "/cache/page"]
+    assert deploy("pgdata", "app_prod", "-V", "--yes") == ["/data/rows"]
     tasks = shell.tasks()
     shell.compose("plan")
     shell.compose("up", "-d")
     assert shell.tasks() == tasks
-    shell.compose("down", "-v")
+    shell.compose("down", "-v", "--yes")
     assert shell.volumes() == ["app-test"]
 
 
@@ -101,10 +127,10 @@ def test_declared_paths_are_renewed_and_deleted_like_anonymous_volumes(shell):
     shell.write("compose.yaml", f"services: {{app: {{build: app, command: sleep 999, {QUICK}}}}}")
     assert "not mounted by any service" not in shell.compose("up", "-d").stderr
     shell.compose("exec", "app", "touch", "/state/old")
-    assert "volume undelete declared/app.image-volumes.0" in shell.compose("up", "-d", "-V").stderr
+    assert "volume undelete declared/app.image-volumes.0" in shell.compose("up", "-d", "-V", "--yes").stderr
     assert shell.compose("exec", "app", "ls", "/state").stdout == ""
     assert "kept volume app.image-volumes.0" in shell.compose("down").stderr
-    shell.compose("down", "-v", "--purge")
+    shell.compose("down", "-v", "--purge", "--yes")
     assert shell.volumes() == []
 
 
@@ -122,7 +148,7 @@ def test_cache_starts_again_after_an_interrupted_renewal(shell):
     )
     shell.compose("up", "-d")
     shell.compose("exec", "db", "touch", "/named/rows", "/anonymous/rows")
-    with shell.start("compose", "up", "-d", "-V") as renewal:
+    with shell.start("compose", "up", "-d", "-V", "--yes") as renewal:
         undo = next(line for line in renewal.stderr if "volume undelete" in line)
         renewal.send_signal(signal.SIGTERM)
         assert "db may still be stopped" in renewal.stderr.read()

@@ -26,7 +26,7 @@ def test_a_reset_starts_empty_next_to_an_earlier_copy_and_a_cordon_stops_only_th
     shell.compose("up", "-d")
     shell.compose("exec", "web", "touch", "/files/second")
 
-    output = shell.compose("down", "-v", "--purge").stderr
+    output = shell.compose("down", "-v", "--purge", "--yes").stderr
     shell.compose("up", "-d")
     assert list_files() == ["/data/upload"]
 

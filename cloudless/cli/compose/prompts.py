@@ -10,18 +10,13 @@ from cloudless.cli.options import confirmation as terminal
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict
+from cloudless.core.confirmation import build_unconfirmed_error
 
 
 def confirm(client: Client, confirmation: Confirmation) -> None:
-    """Show the cluster, the namespace and the volume sizes, and ask for confirmation. Raises Abort.
-
-    Without a terminal, the step proceeds unless a service would start without its data, which raises Conflict.
-    """
+    """Show the cluster, the namespace and the volume sizes, and ask for confirmation. Raises Abort or Conflict."""
     if not terminal.is_interactive():
-        if confirmation.abandons_data:
-            raise Conflict(confirmation.problem, hint=f"{confirmation.remedy}; to {confirmation.action}, add --yes")
-        return
+        raise build_unconfirmed_error(confirmation.problem, "add --yes")
     for line in confirmation.details:
         click.echo(line, err=True)
     if confirmation.deletes_volumes:
@@ -32,6 +27,6 @@ def confirm(client: Client, confirmation: Confirmation) -> None:
         ask_in_namespace(confirmation.namespace, confirmation.question)
 
 
-def ask_in_namespace(namespace: str, question: str) -> None:
-    """Show the cluster and the namespace, and ask for confirmation. Raises Abort if the user declines."""
-    ask(f"Cluster:   {describe_cluster()}\nNamespace: {namespace}\n{question}")
+def ask_in_namespace(namespace: str, question: str, *, option: str = "--yes") -> None:
+    """Show the cluster and the namespace, and ask for confirmation. Raises Abort or Conflict."""
+    ask(f"Cluster:   {describe_cluster()}\nNamespace: {namespace}\n{question}", option=option)

@@ -12,7 +12,6 @@ import click
 
 from cloudless.cli.compose.anonymous_volume_takeover import list_uncopyable_volumes, plan_anonymous_data
 from cloudless.cli.compose.docker_takeover import Takeover
-from cloudless.cli.compose.prompts import ask_in_namespace
 from cloudless.cli.compose.takeover_after_hand_back import (
     add_replacement,
     choose_local_data,
@@ -28,6 +27,7 @@ from cloudless.client.compose.safeguards.local_docker_data import LocalProject, 
 from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.conversion import select_services
 from cloudless.core.compose.plan.manifests import list_values
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import Conflict, UserError
 
 
@@ -57,14 +57,14 @@ def _build_takeover(deployment: Deployment, local: LocalProject) -> Takeover:
     )
 
 
-def decide_takeover(deployment: Deployment, take_over: bool | None, *, assume_yes: bool) -> Takeover | None:
+def decide_takeover(deployment: Deployment, take_over: bool | None) -> Takeover | None:
     """Ask the user whether to migrate the local Docker Compose project to the cluster. Return the resulting takeover
     plan.
 
     Raises UserError if a decision is needed and there is no terminal for a prompt.
     """
     if (record := find_hand_back(deployment)) is not None:
-        return _decide_after_hand_back(deployment, record, take_over, assume_yes=assume_yes)
+        return _decide_after_hand_back(deployment, record, take_over)
     takeover = find_takeover(deployment, again=bool(take_over))
     if takeover is None or take_over is False:
         return takeover
@@ -75,17 +75,14 @@ def decide_takeover(deployment: Deployment, take_over: bool | None, *, assume_ye
     question = (
         "Stop the project's Docker containers and copy their data to the cluster (otherwise, new volumes start empty)?"
     )
-    takeover.is_accepted = take_over or click.confirm(question, default=None, err=True)
+    takeover.is_accepted = take_over or confirmation.offer(question, default=None)
     if takeover.is_accepted:
         _require_no_earlier_copy(takeover)
-        if not assume_yes:
-            _confirm_uncopyable_volumes(takeover)
+        _confirm_uncopyable_volumes(takeover)
     return takeover
 
 
-def _decide_after_hand_back(
-    deployment: Deployment, record: HandBackRecord, take_over: bool | None, *, assume_yes: bool
-) -> Takeover:
+def _decide_after_hand_back(deployment: Deployment, record: HandBackRecord, take_over: bool | None) -> Takeover:
     if not choose_local_data(deployment, record, take_over):
         require_no_partial_folder(deployment, record)
         since = "the unfinished takeover" if record.is_imported else "the hand-back"
@@ -98,8 +95,7 @@ def _decide_after_hand_back(
         click.echo(line, err=True)
     if unchanged := ", ".join(takeover.existing_volumes):
         click.echo(f"warning: volume {unchanged} keeps the cluster's data, because Docker has no data for it", err=True)
-    if not assume_yes:
-        _confirm_uncopyable_volumes(takeover)
+    _confirm_uncopyable_volumes(takeover)
     return takeover
 
 
@@ -157,20 +153,15 @@ def _require_no_earlier_copy(takeover: Takeover) -> None:
 
 
 def _confirm_uncopyable_volumes(takeover: Takeover) -> None:
-    """Ask the user for confirmation if some Docker volumes cannot be copied to the cluster. The affected services would
-    start without data that Docker Compose would keep.
-
-    Raises Conflict if there is no terminal.
-    """
+    """Request a confirmation if services would start without data that Docker Compose would keep."""
     uncopyable = list_uncopyable_volumes(takeover.anonymous)
     if not uncopyable:
         return
     paths = ", ".join(dict.fromkeys(f"{data.path} of {data.container.service}" for data in uncopyable))
-    if not confirmation.is_interactive():
-        raise Conflict(
-            f"cannot copy the anonymous volume at {paths} to the cluster, so the service would start without that data",
-            hint="to copy the data, mount a new named volume at the same path in the Compose file and try "
-            "again. To skip the data, add --yes",
-        )
-    question = f"Continue without the data in {paths}? Docker keeps its copy."
-    ask_in_namespace(takeover.deployment.namespace, question)
+    risk = Risk(
+        RiskKind.EMPTY_VOLUME,
+        f"cannot copy the anonymous volume at {paths} to the cluster, so the service would start without that data, "
+        "which Docker keeps",
+        "to copy the data, mount a new named volume at the same path in the Compose file",
+    )
+    takeover.deployment.review.confirm([risk])

@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager
 
-import click
-
 from cloudless.cli.compose import prompts, takeover_prompt
 from cloudless.cli.compose.docker_takeover import Takeover
 from cloudless.cli.compose.signal_handling import clean_up_before_termination, ignore_signals, interrupt_on_signals
 from cloudless.cli.options import confirmation as terminal
-from cloudless.cli.options.global_options import current
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.stored_record import find_hand_back
 from cloudless.client.compose.hooks import Confirmation, Hooks
@@ -19,6 +16,8 @@ from cloudless.client.compose.takeover.hook import TakeoverHook
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.hand_back.record import build_handed_back_error
 from cloudless.core.compose.safeguards.risk import RiskKind
+
+_OWN_OPTIONS = {RiskKind.SECRET: "--update-secrets", RiskKind.OTHER_PROJECT: "--same-project"}
 
 
 class TerminalHooks(Hooks):
@@ -29,11 +28,8 @@ class TerminalHooks(Hooks):
     def confirm(self, client: Client, confirmation: Confirmation) -> None:
         prompts.confirm(client, confirmation)
 
-    def always_refuses(self, kind: RiskKind) -> bool:
-        return kind is RiskKind.DETACHED_DATA or (kind is RiskKind.SECRET and current().ci_credential is not None)
-
     def describe_acceptance(self, kinds: Sequence[RiskKind]) -> str:
-        options = ("--update-secrets" if kind is RiskKind.SECRET else f"--accept {kind}" for kind in kinds)
+        options = (_OWN_OPTIONS.get(kind, f"--accept {kind}") for kind in kinds)
         return f"add {' '.join(options)}"
 
     def offer_free_ports(self, client: Client, ports: Sequence[int]) -> bool:
@@ -44,15 +40,9 @@ class TerminalHooks(Hooks):
     def is_interactive(self) -> bool:
         return terminal.is_interactive()
 
-    def offer_bind_mounts(self, node: str, paths: str) -> bool:
-        click.echo(f"This machine is node {node} of the cluster, and the project mounts {paths}.", err=True)
-        click.echo("Bind mounts work as in Docker Compose, but keep their services on this node.", err=True)
-        click.echo("Otherwise the paths are copied to the cluster, one way, by each `compose up`.", err=True)
-        return click.confirm("Use bind mounts for this project?", default=True, err=True)
-
     def offer_to_replace(self, directory: str, names: str) -> bool:
         question = f"The command changed {names}. Replace your versions in {directory}?"
-        return self.is_interactive() and click.confirm(question, err=True)
+        return terminal.offer(question)
 
     def raise_on_interrupt(self) -> AbstractContextManager[None]:
         return interrupt_on_signals()
@@ -70,8 +60,8 @@ class DockerTakeoverHook(TakeoverHook):
     def __init__(self, take_over: bool | None = None) -> None:
         self._take_over = take_over
 
-    def decide(self, deployment: Deployment, *, assume_yes: bool) -> Takeover | None:
-        return takeover_prompt.decide_takeover(deployment, self._take_over, assume_yes=assume_yes)
+    def decide(self, deployment: Deployment) -> Takeover | None:
+        return takeover_prompt.decide_takeover(deployment, self._take_over)
 
     def describe(self, deployment: Deployment) -> Iterable[str]:
         if (record := find_hand_back(deployment)) is not None:

@@ -173,29 +173,25 @@ class Deployment:
         self._facts = replace(facts, host_path_node=choose_host_path_node(self.record, nodes, facts))
         checkout = BindMounts(node=self.own_node, directory=self.project.directory, home=local.home)
         self.local_checkout = checkout if is_certain and not choice.preview else None
-        self.use_bind_mounts(
-            choose_bind_mounts(selection.bind_mounts, self.record.bind_mounts, self.local_checkout, local)
+        self.bind_mounts = choose_bind_mounts(
+            selection.bind_mounts, self.record.bind_mounts, self.local_checkout, local
         )
+        self._facts = replace(self._facts, bind_mounts=build_bind_facts(self.bind_mounts, self.local_checkout, nodes))
+        self.full_conversion, self.conversion = self._convert()
+        self.builds = [build for build in self.conversion.prerequisites.builds.values() if self._needs_build(build)]
+        self.convert_with_images(unbuilt=[build.service for build in self.builds])
         require_no_foreign_workload(self.deployed, self.conversion.manifests)
         self.last_source = read_source(history.releases[0]) if history.releases else ReleaseSource()
         source = build_source(self.project.inputs, self.conversion.manifests, self.last_source)
         self.source = add_commit(source, self.project.directory)
         has_history = self.supports(feature_gates.SAFE_RELEASES) and not self.preview
         self.reviewed_release = get_newest_number(history.releases) if has_history else None
-        is_enforced = None if self.preview else self.record.confirms_risks(self.project)
-        self.review = RiskReview(client, hooks, self.namespace, choice.accepted_risks, is_enforced=is_enforced)
+        confirm_risks = self.project.inputs.confirm_risks
+        self.review = RiskReview(client, hooks, self.namespace, choice.accepted_risks, confirm_risks=confirm_risks)
         if self.update_secrets:
             self.review.accept(RiskKind.SECRET)
         if self.preview:
             self.review.accept(RiskKind.DETACHED_DATA)
-
-    def use_bind_mounts(self, checkout: BindMounts | None) -> None:
-        """Convert the project so that it mounts its local paths from `checkout`, or copies them if that is None."""
-        self.bind_mounts = checkout
-        self._facts = replace(self._facts, bind_mounts=build_bind_facts(checkout, self.local_checkout, self._nodes))
-        self.full_conversion, self.conversion = self._convert()
-        self.builds = [build for build in self.conversion.prerequisites.builds.values() if self._needs_build(build)]
-        self.convert_with_images(unbuilt=[build.service for build in self.builds])
 
     def convert_with_bind_mounts(self, checkout: BindMounts) -> Conversion:
         """Convert the project as if it mounted its local paths from `checkout`. The deployment does not change."""

@@ -63,9 +63,9 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     send_stop_timeout(client, plan.removals, options.stop_timeout, dry_run=True)
     local = project or choice.find_outline()
     if unknown_origin := describe_unknown_origin(client, choice, local, record):
-        if plan.deletions and not (options.dry_run or options.assume_yes or hooks.is_interactive()):
-            is_enforced = bool(record.confirm_risks or (local and local.inputs.confirm_risks))
-            review = RiskReview(client, hooks, namespace, choice.accepted_risks, is_enforced=is_enforced)
+        is_asked = hooks.is_interactive() and not options.assume_yes
+        if plan.deletions and not (options.dry_run or is_asked):
+            review = RiskReview(client, hooks, namespace, choice.accepted_risks)
             problem = f"{unknown_origin}, but its volume {', '.join(plan.deletions)} would be deleted"
             review.confirm([Risk(RiskKind.OTHER_PROJECT, problem, RENAME_REMEDY)])
         else:  # In a terminal, the deletion prompt is the only question.

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from cloudless.client.transport.cancellation import CancelScope
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.safeguards.risk import RiskKind
-from cloudless.errors import Conflict
+from cloudless.core.confirmation import build_unconfirmed_error
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
@@ -17,20 +17,16 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 class Confirmation:
     """A risky step that the user must confirm.
 
-    A prompt shows `details`, the affected `volumes` and the `question`. A refusal shows `problem` and `remedy`.
-    `abandons_data` is true if a service would start without its existing data, and `action` then describes what `--yes`
-    does. `deletes_volumes` is true if `volumes` are deleted, and `purge` makes the deletion permanent. A deletion has
-    no `question`, because the wording depends on whether the deletion can be undone.
+    A prompt shows `details`, the affected `volumes` and the `question`. A refusal shows the `problem`.
+    `deletes_volumes` is true if `volumes` are deleted, and `purge` makes the deletion permanent. A deletion has no
+    `question`, because the wording depends on whether the deletion can be undone.
     """
 
     namespace: str
     problem: str
-    remedy: str = ""
     question: str = ""
     details: Sequence[str] = ()
     volumes: Sequence[PersistentVolume] = ()
-    abandons_data: bool = False
-    action: str = "continue without the data"
     deletes_volumes: bool = False
     purge: bool = False
 
@@ -43,16 +39,13 @@ class Hooks:
 
     def confirm(self, client: Client, confirmation: Confirmation) -> None:
         """Return if the step may proceed, and raise an exception otherwise."""
-        hints = (confirmation.remedy, "to continue anyway, pass `assume_yes=True`")
-        raise Conflict(confirmation.problem, hint="; ".join(filter(None, hints)))
-
-    def always_refuses(self, kind: RiskKind) -> bool:
-        """Return whether a risk stops an unattended command even in a project without `confirmRisks`."""
-        return kind in (RiskKind.DETACHED_DATA, RiskKind.SECRET, RiskKind.NEW_DIRECTORY)
+        raise build_unconfirmed_error(confirmation.problem, "pass `assume_yes=True`")
 
     def describe_acceptance(self, kinds: Sequence[RiskKind]) -> str:
         """Return the instruction for accepting these kinds of risk."""
-        return f"pass `accept={[kind.value for kind in kinds]}`, or `assume_yes=True` to accept every change"
+        if RiskKind.OTHER_PROJECT in kinds:
+            return "pass `same_project=True`"
+        return f"pass `accept={[kind.value for kind in kinds]}`"
 
     def offer_free_ports(self, client: Client, ports: Sequence[int]) -> bool:
         """Offer to move the coordinators off the `ports` that the project publishes. Return whether they have moved."""
@@ -60,10 +53,6 @@ class Hooks:
 
     def is_interactive(self) -> bool:
         """Return whether a user can answer questions that an unattended program is never asked."""
-        return False
-
-    def offer_bind_mounts(self, node: str, paths: str) -> bool:
-        """Return whether the user wants to mount the local `paths` from `node` instead of copying them."""
         return False
 
     def offer_to_replace(self, directory: str, names: str) -> bool:

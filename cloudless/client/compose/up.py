@@ -26,7 +26,6 @@ from cloudless.client.compose.deployed_project import (
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.stored_record import was_handed_back
 from cloudless.client.compose.observation import read_observed_project
-from cloudless.client.compose.placement.mount_choice import offer_bind_mounts
 from cloudless.client.compose.placement.service_nodes import predict_image_nodes
 from cloudless.client.compose.project_apply import apply_then_restart, apply_with_startup
 from cloudless.client.compose.project_resources import Values, read_values
@@ -67,7 +66,7 @@ from cloudless.rpc.v1.workload_pb2 import ApplyResult, ResolvedImages
 class UpOptions:
     """The options of `up`.
 
-    `renew_volumes` recreates the selected services with empty anonymous volumes. `assume_yes` skips confirmations.
+    `renew_volumes` recreates the selected services with empty anonymous volumes. `assume_yes` accepts no risk.
     `rollback_on_failure` rolls back the release that the deployment creates if a service fails. `outdated_services`
     are recreated because their image has changed.
     """
@@ -101,8 +100,6 @@ def deploy_project(
 def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverHook) -> dict[str, ApplyResult]:
     client, namespace = deployment.client, deployment.namespace
     deployment.data_upgrades.is_requested = options.upgrade_data
-    if not options.assume_yes:
-        offer_bind_mounts(deployment)
     report_conversion_notes(deployment.conversion, is_handed_back=was_handed_back(deployment))
     restore_hostnames(deployment)
     if deployment.safe_releases_note:
@@ -118,7 +115,7 @@ def _deploy(deployment: Deployment, options: UpOptions, takeover_hook: TakeoverH
     values = review.confirm(values, dry_run, assume_yes=options.assume_yes)
     if not options.assume_yes:
         confirm_renewal(deployment, renewed)
-    takeover = takeover_hook.decide(deployment, assume_yes=options.assume_yes)
+    takeover = takeover_hook.decide(deployment)
     if takeover is None or not takeover.is_accepted:
         require_no_docker_writer(deployment)
     images = select_images(deployment, options.timeout_s)

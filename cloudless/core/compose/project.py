@@ -34,6 +34,8 @@ class EmptyInput:
     path: KeyPath
     may_be_literal: bool = False
     """Whether the name may be a part of a password with an unescaped dollar sign."""
+    is_optional: bool = False
+    """Whether the project has no reference to the variable without a default, such as `${NAME}`."""
 
     @property
     def service(self) -> str:
@@ -63,7 +65,7 @@ class ProjectInputs:
     empty_variables: tuple[EmptyInput, ...] = ()
     empty_env_files: tuple[EmptyInput, ...] = ()
     bindings: tuple[ClusterBinding, ...] = ()
-    confirm_risks: bool | None = None
+    confirm_risks: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any
 
 from cloudless.core.compose.bind_mounts import BindMounts, decode_bind_mounts
-from cloudless.core.compose.project import Origin, Project
+from cloudless.core.compose.project import Origin
 
 RECORD_CONFIG = "compose.project"
 """The name of the config in which the record is stored."""
@@ -29,7 +29,6 @@ class ProjectRecord:
     `bind_mounts`: the checkout from which the project mounts its local paths, or None if the paths are copied.
     `removed_bind_mounts`: the checkout that each removed service mounted, until the service is deployed again.
     `host_path_node`: the node that cloudless has chosen for the project's host paths and external volumes, if any.
-    `confirm_risks`: the last deployed value of `confirmRisks`, which also applies to files without that setting.
     """
 
     name: str = ""
@@ -41,12 +40,6 @@ class ProjectRecord:
     bind_mounts: BindMounts | None = None
     removed_bind_mounts: Mapping[str, BindMounts] = field(default_factory=dict)
     host_path_node: str = ""
-    confirm_risks: bool | None = None
-
-    def confirms_risks(self, project: Project) -> bool:
-        """Return whether a risk stops an unattended deployment of `project`."""
-        setting = project.inputs.confirm_risks
-        return bool(self.confirm_risks if setting is None else setting)
 
     def add_origin(self, origin: Origin) -> ProjectRecord:
         """Return a copy of the project record that lists `origin` as the location from which the project was last
@@ -87,8 +80,6 @@ def encode_record(record: ProjectRecord) -> bytes:
         document["removedBindMounts"] = [{"service": service, **asdict(checkout)} for service, checkout in removed]
     if record.host_path_node:
         document["hostPathNode"] = record.host_path_node
-    if record.confirm_risks:
-        document["confirmRisks"] = True
     return json.dumps(document, indent=1).encode()
 
 
@@ -108,7 +99,6 @@ def decode_record(value: bytes) -> ProjectRecord | None:
                 entry["service"]: decode_bind_mounts(entry) for entry in document.get("removedBindMounts", ())
             },
             host_path_node=str(document.get("hostPathNode", "")),
-            confirm_risks=bool(document.get("confirmRisks")) or None,
         )
     except (ValueError, KeyError, TypeError, RecursionError):
         return None

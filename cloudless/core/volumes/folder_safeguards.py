@@ -8,7 +8,7 @@ version may come from a checkout with different data or no data.
     the volume contains a database                the database is kept intact, because mixing versions corrupts it
     the folder has another database of that kind  it is not copied, because it could hide the volume's database
     a database's snapshot would be deleted        it is kept, because clients omit it once the volume has its own
-    most files of a directory would be deleted    the files are kept
+    most files of a directory would be deleted    the files are kept, unless a build has replaced them
 
 Afterwards, the protected files are treated as if tasks had created them.
 """
@@ -17,13 +17,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
-from posixpath import basename
+from posixpath import basename, splitext
 
 from cloudless.core.artifacts.file_index import EntryKind, Index
 from cloudless.core.volumes.database_detection import SERVER_EXECUTABLES, SERVER_MARKERS, SNAPSHOT_MARKERS
 from cloudless.core.volumes.folder_sync import ROOT, find_changed, parent_of
 
 BULK_DELETION_MIN_FILES = 5
+_ASSET_SUFFIXES = (".js", ".mjs", ".css", ".map", ".wasm")
 SQLITE_SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
@@ -88,8 +89,24 @@ def predict_deletions(applied: Index, new: Index, is_sqlite: Callable[[str], boo
     return [entry.path for entry in removed if entry.kind is not EntryKind.DIRECTORY and entry.path not in protected]
 
 
-def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:
+def find_replaced_assets(applied: Index, new: Index) -> set[str]:
+    """Return the removed scripts and style sheets in whose place a build has put others, usually with a new hash."""
+    old_paths = {entry.path for entry in applied}
     new_paths = {entry.path for entry in new}
+
+    def find_common_directory(path: str) -> str:
+        return next(parent for parent in list_ancestors(path) if parent == ROOT or parent in common)
+
+    def select_assets(paths: set[str]) -> set[str]:
+        return {path for path in paths if splitext(path)[1] in _ASSET_SUFFIXES}
+
+    common = old_paths & new_paths
+    rebuilt = set(map(find_common_directory, select_assets(new_paths - common)))
+    return {path for path in select_assets(old_paths - common) if find_common_directory(path) in rebuilt}
+
+
+def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:
+    new_paths = {entry.path for entry in new} | find_replaced_assets(applied, new)
     files = [entry.path for entry in applied if entry.kind is EntryKind.FILE]
     file_counts = Counter(ancestor for path in files for ancestor in list_ancestors(path))
     deleted_counts = Counter(ancestor for path in files if path not in new_paths for ancestor in list_ancestors(path))

@@ -29,14 +29,15 @@ async function planRollback(context, namespace, number, newest) {
     call("POST", path, { body: { number, ifNewestNumber: newest, dryRun: true } }),
     listWorkloads(namespace),
   ]);
-  const { restoredNumber, replacedNumber, volumeChanges } = plan;
+  const { restoredNumber, replacedNumber, volumeChanges, risks = [] } = plan;
+  const danger = volumeChanges.length + risks.length > 0;
   if (!Number(plan.number) && !plan.workloads.length) {
     return { content: h("p", {}, `The project already matches release ${restoredNumber}.`) };
   }
   const body = { number: restoredNumber, ifNewestNumber: replacedNumber, acceptedVolumeChanges: volumeChanges };
   return {
     content: describeRollback(plan),
-    verb: "Roll back", danger: volumeChanges.length > 0, typedName: volumeChanges.length ? namespace : null,
+    verb: "Roll back", danger, typedName: danger ? namespace : null,
     request: { path, body },
     showResult: (result) => {
       const workloads = listAwaited(result, deployed).map((workload) => ({ namespace, ...workload }));
@@ -46,7 +47,7 @@ async function planRollback(context, namespace, number, newest) {
 }
 
 function describeRollback(plan) {
-  const { restoredNumber, replacedNumber, changes, volumeChanges, folderChanges, notes } = plan;
+  const { restoredNumber, replacedNumber, changes, volumeChanges, folderChanges, notes, risks = [] } = plan;
   const listValues = (service) => plan.fields?.filter((field) => field.service === service);
   const folders = folderChanges.map(({ name }) => `The writable folder ${name} keeps its current files.`);
   return [
@@ -58,8 +59,8 @@ function describeRollback(plan) {
         action === "removed" && "Its persistent volumes are kept. All other files of its tasks will be lost.",
       ],
     })),
-    noticeList([...volumeChanges, ...folders], "warning"),
-    noticeList(notes.map(replaceCommands)),
+    noticeList([...risks.map(replaceCommands), ...volumeChanges, ...folders], "warning"),
+    noticeList(notes.filter((note) => !risks.includes(note)).map(replaceCommands)),
   ];
 }
 

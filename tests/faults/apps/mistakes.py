@@ -39,7 +39,7 @@ def make_mistakes(project: Project) -> None:
     _require_refusal(project, directory, "override-file", "up")
     directory = clone(project, "unrelated")
     shutil.rmtree(directory / ".git")
-    _require_refusal(project, directory, "other-project", "down", "-v")
+    _require_refusal(project, directory, "--same-project", "down", "-v", "--yes")
     directory = _add_secret(clone(project, "secret"))
     project.run("secret", "set", f"{project.name}/token", "-f", ".gitignore")
     (directory / "token").write_text(PASSWORD)

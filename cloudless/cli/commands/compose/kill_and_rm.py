@@ -88,7 +88,7 @@ def rm(services: tuple[str, ...], force: bool, stop: bool, volumes: bool, wait_t
             return None
         if not force:
             deletion = " and delete the anonymous volumes" if volumes else ""
-            ask_in_namespace(deployed.namespace, f"Remove service {', '.join(names)}{deletion}?")
+            ask_in_namespace(deployed.namespace, f"Remove service {', '.join(names)}{deletion}?", option="--force")
         options = DownOptions(
             timeout_s=wait_timeout, services=names, volumes=volumes, keeps_named_volumes=True, assume_yes=True
         )

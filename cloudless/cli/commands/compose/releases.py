@@ -9,12 +9,13 @@ import click
 
 from cloudless.cli.commands.compose.options import (
     ProjectCommand,
+    accept_option,
     get_project_selection,
     open_selected_project,
     same_project_option,
     wait_option,
 )
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import current
 
 if TYPE_CHECKING:
@@ -52,7 +53,8 @@ def history() -> None:
 )
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @click.option("--run-jobs", is_flag=True, help="Run completed jobs, such as migrations, again.")
-@yes_option
+@accepts_yes
+@accept_option
 @same_project_option
 @wait_option
 def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) -> None:
@@ -73,7 +75,7 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
         release=release or 0,
         run_jobs=run_jobs,
         dry_run=dry_run,
-        assume_yes=params["yes"],
+        accepted_risks=get_project_selection().accepted_risks,
     )
     with current().client() as client:
         namespace = open_selected_project(client).namespace

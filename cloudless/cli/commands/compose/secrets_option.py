@@ -16,6 +16,6 @@ secrets_option = click.option(
     default=None,
     expose_value=False,
     callback=_store,
-    help="Replace or keep the secrets that have a different value in the cluster. Default: prompt; without a "
-    "terminal, replace them, or fail with `confirmRisks` or a CI credential.",
+    help="Replace or keep the secrets that have a different value in the cluster. Default: ask, or fail "
+    "without a terminal.",
 )

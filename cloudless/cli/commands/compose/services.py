@@ -5,13 +5,16 @@ With `-p`, these commands do not need the Compose files.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
 
 import click
 
 from cloudless.cli.commands.compose.options import (
     ComposeCommand,
     ProjectCommand,
+    accept_option,
     format_option,
     get_project_selection,
     open_selected_project,
@@ -22,6 +25,10 @@ from cloudless.cli.commands.compose.options import (
     wait_option,
 )
 from cloudless.cli.options.global_options import current
+
+if TYPE_CHECKING:
+    from cloudless.client.compose.deployed_project import DeployedProject
+    from cloudless.client.transport.sync_client import Client
 
 
 @click.command("ps", cls=ProjectCommand)
@@ -101,16 +108,16 @@ def stop(services: tuple[str, ...], stop_timeout: int | None, wait_timeout: floa
 
 @click.command("start", cls=ProjectCommand)
 @services_argument
+@accept_option
 @same_project_option
 @wait_option
 def start(services: tuple[str, ...], wait_timeout: float) -> None:
     """Start stopped or exited services and their dependencies. Changes to the Compose files are not applied."""
-    from cloudless.client.compose.releases.restart_release import follow_releases
     from cloudless.client.compose.service_startup import start_services
 
     with current().client() as client:
         deployed = open_selected_project(client)
-        with follow_releases(client, deployed, services, wait_timeout):
+        with _follow_releases(client, deployed, services, wait_timeout):
             workloads = start_services(client, deployed, services, wait_timeout)
     _show_done(workloads, "started")
 
@@ -118,6 +125,7 @@ def start(services: tuple[str, ...], wait_timeout: float) -> None:
 @click.command("restart", cls=ProjectCommand)
 @services_argument
 @click.option("--no-deps", is_flag=True, help="Do not restart dependent services that have `restart: true`.")
+@accept_option
 @same_project_option
 @wait_option
 def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
@@ -126,15 +134,25 @@ def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> No
     By default, each task stops before its replacement starts. Changes to the Compose files are not applied, but a
     newer image from `compose build`, `compose pull` or `image push` is deployed as a release.
     """
-    from cloudless.client.compose.releases.restart_release import follow_releases
     from cloudless.client.compose.service_startup import restart_services
 
     project = None if no_deps or not services else get_project_selection().find_project()
     with current().client() as client:
         deployed = open_selected_project(client)
-        with follow_releases(client, deployed, services, wait_timeout):
+        with _follow_releases(client, deployed, services, wait_timeout):
             workloads = restart_services(client, deployed, services, project, wait_timeout)
     _show_done(workloads, "restarted")
+
+
+def _follow_releases(
+    client: Client, deployed: DeployedProject, services: Sequence[str], timeout_s: float
+) -> AbstractContextManager[None]:
+    from cloudless.cli.compose.terminal_hooks import TerminalHooks
+    from cloudless.client.compose.releases.restart_release import follow_releases
+    from cloudless.client.compose.safeguards.risk_review import RiskReview
+
+    review = RiskReview(client, TerminalHooks(), deployed.namespace, get_project_selection().accepted_risks)
+    return follow_releases(client, deployed, services, review, timeout_s)
 
 
 def _show_done(services: Iterable[str], status: str) -> None:

@@ -18,7 +18,6 @@ from cloudless.client.compose.hand_back.installation import Installation
 from cloudless.client.compose.hand_back.plan import HandBackPlan, plan_hand_back
 from cloudless.client.compose.hand_back.resumption import list_changed_volumes, record_sources, reopen_steps
 from cloudless.client.compose.hand_back.stored_record import RecordChanged, RecordStore, find_hand_back
-from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.local_docker import docker_storage
 from cloudless.client.compose.service_lifecycle import remove_workloads, stop_workloads
 from cloudless.client.compose.service_startup import start_services
@@ -26,6 +25,7 @@ from cloudless.client.progress import report, warn
 from cloudless.core import feature_gates
 from cloudless.core.compose.hand_back.record import HandBackRecord, build_handed_back_error
 from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
@@ -127,18 +127,11 @@ class _HandBack:
         if not (uncopied := "; ".join(list_uncopied_data(deployment, self._plan))):
             return
         problem = f"this data is not copied, so Docker Compose would start without it: {uncopied}"
-        if self._options.assume_yes or self._options.dry_run or self._is_resumed:
+        if self._options.dry_run or self._is_resumed:
             warn(problem)
             return
-        confirmation = Confirmation(
-            namespace=deployment.namespace,
-            problem=problem,
-            remedy="enable the profiles that use the data, run the command on its node, or copy it yourself",
-            question="Continue without this data? The cluster keeps it.",
-            details=[f"warning: {problem}"],
-            abandons_data=True,
-        )
-        deployment.hooks.confirm(deployment.client, confirmation)
+        remedy = "enable the profiles that use the data, run the command on its node, or copy it yourself"
+        deployment.review.confirm([Risk(RiskKind.DETACHED_DATA, problem, remedy)])
 
     def _download(self) -> None:
         """Stop the services, download their data and store the record. A failure starts the services again."""

@@ -34,8 +34,27 @@ def is_older_commit(directory: str, commit: str, deployed: ReleaseSource) -> boo
     return _run_git(directory, "merge-base", "--is-ancestor", commit, deployed.commit) is not None
 
 
+def shares_history(directory: str, deployed: ReleaseSource) -> bool:
+    """Return whether the deployed commit or one of its ancestors is among the checkout's recent commits."""
+    local = add_commit(ReleaseSource(), directory)
+    if not (local.commit and deployed.commit):
+        return False
+    return not _list_commits(local).isdisjoint(_list_commits(deployed))
+
+
+def list_tracked_files(directory: str, deployed_commit: str) -> set[str]:
+    """Return the files below `directory` that Git has, or had in the deployed commit. The paths are relative to it."""
+    commits = ("HEAD", deployed_commit) if _COMMIT.fullmatch(deployed_commit) else ("HEAD",)
+    listings = (_run_git(directory, "ls-tree", "-r", "-z", "--name-only", commit) for commit in commits)
+    return {path for listing in listings if listing for path in listing.split("\0")}
+
+
 def is_ignored(directory: str, path: str) -> bool:
     return _run_git(directory, "check-ignore", "--quiet", "--", path) is not None
+
+
+def _list_commits(source: ReleaseSource) -> set[str]:
+    return {source.commit[:_ABBREVIATED_LENGTH], *source.ancestors}
 
 
 def _run_git(directory: str, *arguments: str) -> str | None:

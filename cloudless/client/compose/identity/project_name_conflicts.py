@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
+from cloudless.client.compose.identity.git_checkout import shares_history
 from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.identity.source_location import detect_origin
 from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.client.compose.releases.history import read_history, read_source
+from cloudless.client.operations.feature_level import fetch_feature_level
+from cloudless.client.transport.rpc_catalog import WHO_AM_I
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import strip_slot
-from cloudless.core.compose.project import Project
+from cloudless.core.compose.project import Origin, Project
 from cloudless.core.compose.project_identity import (
     find_mismatch,
     find_unrecorded_mismatch,
@@ -19,6 +23,7 @@ from cloudless.core.compose.project_identity import (
 )
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.errors import Conflict
+from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 
 
 def open_project(
@@ -75,10 +80,25 @@ def describe_unknown_origin(
     """
     if project is None or choice.same_project or choice.preview or not record.origins:
         return ""
-    if is_known_origin(detect_origin(client, project.directory), record.origins):
+    origin = detect_origin(client, project.directory)
+    if is_known_origin(origin, record.origins) or _is_fresh_checkout(client, choice, project, origin, record):
         return ""
     latest = record.origins[0]
     return f"project {record.name} was last deployed by {latest.user} from {latest}, and never from this directory"
+
+
+def _is_fresh_checkout(
+    client: Client, choice: ProjectOptions, project: Project, origin: Origin, record: ProjectRecord
+) -> bool:
+    """Recognize a checkout without a remote by its Git history, or by a CI credential that is bound to the project."""
+    namespace = choice.resolve_namespace(project)
+    caller = client.call(WHO_AM_I, WhoAmIRequest())
+    if caller.credential_expires_at_ms and namespace in caller.namespaces:
+        return True
+    if not origin.path or all(origin.path != known.path for known in record.origins):
+        return False
+    releases = read_history(client, namespace, fetch_feature_level(client)).releases
+    return any(shares_history(project.directory, read_source(release)) for release in releases[:1])
 
 
 def _find_mismatch(

@@ -6,20 +6,22 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from cloudless.client.compose.deployed_project import DeployedProject
-from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.image_platforms import require_runnable_pushes
 from cloudless.client.compose.observation import to_observed_project
 from cloudless.client.compose.pull import RESOLVE_TIMEOUT_S
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.database_changes import request_database_check
+from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.operations.feature_level import has_feature_level
+from cloudless.client.operations.workloads.risks import read_risk
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
 from cloudless.core.compose.plan.steps import StartupPlan
-from cloudless.errors import Conflict, RolloutFailed
+from cloudless.core.compose.safeguards.risk import Risk
+from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
 from cloudless.rpc.v1.objects_pb2 import IMAGE_PULL_POLICY_ALWAYS, WorkloadRecord
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ResolveImagesRequest
@@ -27,7 +29,7 @@ from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest, ResolveImagesReque
 
 @contextmanager
 def follow_releases(
-    client: Client, deployed: DeployedProject, services: Sequence[str], timeout_s: float
+    client: Client, deployed: DeployedProject, services: Sequence[str], review: RiskReview, timeout_s: float
 ) -> Iterator[None]:
     """Raise RolloutFailed if a pushed image fits no node, or if a release from the `with` block is rolled back."""
     if not has_feature_level(client, feature_gates.REGISTRY_DIGESTS):
@@ -35,8 +37,8 @@ def follow_releases(
         return
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)
     records = [workload.record for name, workload in deployed.services.items() if not services or name in services]
-    _check_databases(client, deployed.namespace, records)
     _pull_tags(client, records)
+    review.confirm(_find_database_risks(client, records))
     previous = max((release.number for release in list_releases(client, deployed.namespace)), default=0)
     try:
         yield
@@ -46,18 +48,12 @@ def follow_releases(
     _wait_for_release(client, deployed, previous, timeout_s)
 
 
-def _check_databases(client: Client, namespace: str, records: Sequence[WorkloadRecord]) -> None:
-    """Report a new image that could not use its service's data. With `confirmRisks`, raise Conflict instead."""
-    updatable = (record for record in records if record.spec.image_digest or _is_always_pulled(record))
-    if not (manifests := _fetch_manifests(client, (record for record in updatable if record.spec.volumes))):
-        return
-    response = request_database_check(client, CheckDatabasesRequest(manifest=manifests))
-    for risk in response.risks:
-        if read_record(client, namespace).confirm_risks:
-            raise Conflict(
-                f"{risk.problem}; {risk.remedy}", hint=f"if this is deliberate, run `cloudless up --accept {risk.kind}`"
-            )
-        warn(f"{risk.problem}; {risk.remedy}")
+def _find_database_risks(client: Client, records: Sequence[WorkloadRecord]) -> list[Risk]:
+    """Check the newest pushed or pulled image of each service against its data."""
+    if not (manifests := _fetch_manifests(client, records)):
+        return []
+    response = request_database_check(client, CheckDatabasesRequest(manifest=manifests, pull="missing"))
+    return list(map(read_risk, response.risks))
 
 
 def _is_always_pulled(record: WorkloadRecord) -> bool:

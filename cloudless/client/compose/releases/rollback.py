@@ -11,10 +11,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from cloudless.client.compose.deployed_project import list_workloads
-from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.identity.project_metadata import read_record
-from cloudless.client.compose.releases.history import describe_change, list_releases, require_release_support
+from cloudless.client.compose.hooks import Hooks
+from cloudless.client.compose.releases.history import (
+    describe_change,
+    get_newest_number,
+    list_releases,
+    require_release_support,
+)
 from cloudless.client.compose.releases.release_wait import wait_for_project
+from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import wait_until_removed
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_RELEASE
@@ -22,10 +27,11 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import decode_index
 from cloudless.core.compose.plan.project_workloads import get_service_name
-from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.compose.safeguards.folder_deletions import summarize_paths
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.volumes.folder_safeguards import predict_deletions
-from cloudless.errors import CloudlessError, Conflict, RolloutFailed, UserError
+from cloudless.errors import CloudlessError, RolloutFailed, UserError
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
 from cloudless.rpc.v1.objects_pb2 import AUTO_ROLLBACK_STATE_SKIPPED
 from cloudless.rpc.v1.release_pb2 import FolderChange, RestoreReleaseRequest, RestoreReleaseResponse
@@ -33,7 +39,7 @@ from cloudless.rpc.v1.release_pb2 import FolderChange, RestoreReleaseRequest, Re
 if TYPE_CHECKING:
     from cloudless.client.compose.deployment import Deployment
 
-LISTED_FILES_MAX = 5
+_REMEDY = "to avoid this, select another release with --to, or revert your files and run `cloudless up`"
 _INSPECT_TIMEOUT_S = 60.0
 
 
@@ -49,7 +55,7 @@ class RollbackOptions:
     if_newest_release: int = 0
     run_jobs: bool = False
     dry_run: bool = False
-    assume_yes: bool = False
+    accepted_risks: Sequence[str] = ()
 
 
 def roll_back_project(client: Client, namespace: str, options: RollbackOptions, hooks: Hooks) -> RestoreReleaseResponse:
@@ -71,17 +77,13 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
     kept_folders = _select_folders(client, request, preview.folder_changes)
     if request.synced_folders:
         preview = client.call(RESTORE_RELEASE, request)
-    problems = [*preview.volume_changes, *kept_folders]
+    risks = _list_risks(preview, kept_folders)
     _report_plan(preview, dry_run=options.dry_run)
-    if options.dry_run or options.assume_yes:
-        for problem in (*preview.risks, *problems):
-            warn(problem)
-    elif problems:
-        hooks.confirm(client, _build_confirmation(namespace, [*preview.risks, *problems]))
-    elif preview.risks:
-        _confirm_risks(client, namespace, preview.risks, hooks)
     if options.dry_run:
+        for risk in risks:
+            warn(str(risk))
         return preview
+    RiskReview(client, hooks, namespace, options.accepted_risks).confirm(risks)
     request.dry_run = False
     request.accepted_volume_changes.extend(preview.volume_changes)
     result = client.call(RESTORE_RELEASE, request)
@@ -136,10 +138,9 @@ def _select_folders(client: Client, request: RestoreReleaseRequest, changes: Seq
         digests = (change.current_digest, change.restored_digest)
         current, restored = (_read_index(client, request.namespace, digest) for digest in digests)
         if paths := predict_deletions(current, restored, lambda path: False):
-            more = f" and {len(paths) - LISTED_FILES_MAX} more" if len(paths) > LISTED_FILES_MAX else ""
             kept.append(
                 f"volume {describe_volume_name(change.name)} keeps its current files, because restoring the earlier "
-                f"directory would delete {escape_controls(', '.join(paths[:LISTED_FILES_MAX]))}{more}"
+                f"directory would delete {summarize_paths(paths)}"
             )
         else:
             request.synced_folders.append(change.name)
@@ -163,32 +164,36 @@ def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
             report(f"note: {note}")
 
 
-def _confirm_risks(client: Client, namespace: str, risks: Sequence[str], hooks: Hooks) -> None:
-    """As in `up`, a command without a terminal stops only in a project with `confirmRisks`."""
-    problem = "\n".join(risks)
-    if not hooks.is_interactive() and read_record(client, namespace).confirm_risks:
-        raise Conflict(problem, hint="follow this advice, or add --yes to roll back anyway")
-    for risk in risks:
-        warn(risk)
-    if hooks.is_interactive():
-        hooks.confirm(client, Confirmation(namespace=namespace, problem=problem, question="Roll back anyway?"))
-
-
-def _build_confirmation(namespace: str, problems: Sequence[str]) -> Confirmation:
-    return Confirmation(
-        namespace=namespace,
-        problem="\n".join(problems),
-        remedy="select another release with --to, or revert your files and run `cloudless up`",
-        details=[f"warning: {problem}" for problem in problems],
-        question="Roll back anyway? No data will be deleted.",
-        abandons_data=True,
-        action="roll back anyway, which deletes no data",
-    )
+def _list_risks(plan: RestoreReleaseResponse, kept_folders: Sequence[str]) -> list[Risk]:
+    return [
+        *(Risk(RiskKind.DATABASE_VERSION, problem, _REMEDY) for problem in plan.risks),
+        *(Risk(RiskKind.EMPTY_VOLUME, problem, f"no data is deleted; {_REMEDY}") for problem in plan.volume_changes),
+        *(Risk(RiskKind.PARTIAL_ROLLBACK, problem, _REMEDY) for problem in kept_folders),
+    ]
 
 
 def _wait_until_restored(client: Client, namespace: str, result: RestoreReleaseResponse, timeout_s: float) -> None:
     """Wait for all services that should run. A repeated rollback therefore continues an interrupted wait."""
     wait_for_project(client, namespace, timeout_s)
+    _require_not_superseded(client, namespace, result)
     removed = {change.service for change in result.changes if change.action == "removed"}
     leaving = (workload for workload in list_workloads(client, namespace) if workload.record.deleted_at_ms)
     wait_until_removed(client, [workload for workload in leaving if get_service_name(workload) in removed], timeout_s)
+
+
+def _require_not_superseded(client: Client, namespace: str, result: RestoreReleaseResponse) -> None:
+    """The wait ignores deleted services and follows a newer release, so it also ends after a concurrent command."""
+    number = result.number or result.replaced_number
+    newest = get_newest_number(list_releases(client, namespace))
+    workloads = (workload for workload in list_workloads(client, namespace) if not workload.record.deleted_at_ms)
+    restored = {change.service for change in result.changes if change.action != "removed"}
+    if missing := sorted(restored.difference(map(get_service_name, workloads))):
+        cause = f"another command has removed service {', '.join(missing)}"
+    elif newest > number:
+        cause = f"another command has created release {newest}"
+    else:
+        return
+    raise RolloutFailed(
+        f"release {result.restored_number} is not running, because {cause} in the meantime",
+        hint="run `cloudless compose history` and `cloudless compose ps` to check the project",
+    )

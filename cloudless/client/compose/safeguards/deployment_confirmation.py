@@ -9,19 +9,19 @@ from dataclasses import replace
 from cloudless.client.compose.conversion_notes import warn_about_services
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.identity.source_location import detect_origin
-from cloudless.client.compose.placement.mount_choice import confirm_large_copy
+from cloudless.client.compose.placement.large_copies import confirm_large_copy
 from cloudless.client.compose.project_resources import Values
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.database_changes import find_database_risks
 from cloudless.client.compose.safeguards.fact_collection import add_checkout_facts, add_volume_facts, collect_facts
-from cloudless.client.compose.safeguards.folder_deletions import describe_folder_deletions
+from cloudless.client.compose.safeguards.folder_deletions import describe_deletion
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.safeguards.checkout_changes import find_renamed_project
 from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
 from cloudless.core.compose.safeguards.facts import ReplacedSecret
-from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
+from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk
 from cloudless.core.compose.safeguards.table import list_risks, list_violations
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import Conflict
@@ -70,8 +70,6 @@ class DeploymentReview:
         risks = self.find_risks({service: result.action for service, result in dry_run.items()}, secrets)
         warn_about_services({service: self._list_lasting_warnings(result) for service, result in dry_run.items()})
         self.report_effects()
-        if assume_yes:
-            deployment.review.accept(*RiskKind)
         deployment.review.confirm(risks)
         if not assume_yes:
             confirm_large_copy(deployment)
@@ -97,8 +95,9 @@ class DeploymentReview:
                 report(f"note: project {deployment.project.name} was last deployed by {latest.user} from {latest}")
         for note in describe_adoptions(self._facts.volumes):
             report(f"note: {note}")
-        for warning in describe_folder_deletions(deployment):
-            warn(warning)
+        for deletion in checkout.folder_deletions:
+            if deletion.paths:
+                warn(describe_deletion(deletion))
 
     def _list_lasting_warnings(self, result: ApplyResult) -> list[str]:
         """Omit the warnings about outdated values and the layout of convertible data, which `up` handles itself."""

@@ -16,6 +16,7 @@ from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.safeguards.checkout_changes import find_newer_commit, find_private_override
 from cloudless.client.compose.safeguards.database_changes import find_database_risks
+from cloudless.client.compose.safeguards.folder_deletions import predict_folder_deletions
 from cloudless.client.compose.volume_search import search_volumes
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -24,7 +25,7 @@ from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import CheckoutFacts, FrontEnd, ReplacedSecret, SafeguardFacts
 from cloudless.core.compose.safeguards.hidden_data import list_searched_locations
-from cloudless.core.model import WorkloadRecord
+from cloudless.core.model import VolumeRestore, WorkloadRecord
 from cloudless.errors import Denied
 from cloudless.rpc import codec
 from cloudless.rpc.volume_search import build_queries, read_has_files
@@ -35,6 +36,8 @@ def collect_facts(deployment: Deployment, desired: DesiredProject, services: Col
     removed = (codec.from_message(record, WorkloadRecord) for record in deployment.history.removed_services)
     previous = {get_service_name(record): record for record in removed}
     previous |= {service: workload.record for service, workload in deployment.observed.services.items()}
+    restored = {name: volume.restore for name, volume in deployment.volumes.items() if volume.restore.order}
+    restores = {name: codec.from_message(restore, VolumeRestore) for name, restore in restored.items()}
     checkout = CheckoutFacts(
         origin_warning=deployment.origin_warning,
         bind_mounts=deployment.bind_mounts,
@@ -49,6 +52,7 @@ def collect_facts(deployment: Deployment, desired: DesiredProject, services: Col
         last_source=deployment.last_source,
         lacks_docker=deployment.lacks_docker,
         volume_nodes={name: volume.node_id for name, volume in deployment.volumes.items() if volume.node_id},
+        restores=restores,
         checkout=checkout,
     )
 
@@ -57,7 +61,8 @@ def add_checkout_facts(
     deployment: Deployment, facts: SafeguardFacts, actions: Mapping[str, str], secrets: Sequence[ReplacedSecret]
 ) -> SafeguardFacts:
     """`actions` has the dry run's action for each service to be applied."""
-    changed = [service for service, action in actions.items() if action == "changed"]
+    rebuilt = {build.service for build in deployment.builds} & deployment.observed.services.keys()
+    changed = [service for service, action in actions.items() if action == "changed" or service in rebuilt]
     checkout = replace(facts.checkout, changed_services=changed, replaced_secrets=secrets, has_directory=os.path.isdir)
     if not deployment.record.name and not deployment.has_chosen_name:
         checkout = replace(checkout, origin=detect_origin(deployment.client, deployment.project.directory))
@@ -74,6 +79,8 @@ def add_checkout_facts(
 
 def add_volume_facts(deployment: Deployment, facts: SafeguardFacts, renewed: Collection[str]) -> SafeguardFacts:
     """Query the nodes. The `renewed` services get empty anonymous volumes on request."""
+    deletions = list(predict_folder_deletions(deployment))
+    facts = replace(facts, checkout=replace(facts.checkout, folder_deletions=deletions))
     if deployment.preview:
         return facts
     database_risks = find_database_risks(deployment, renewed=renewed)

@@ -11,72 +11,78 @@ from collections.abc import Iterator
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.folder_versions import read_version
+from cloudless.client.compose.identity.git_checkout import list_tracked_files
 from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
-from cloudless.client.operations.artifacts.artifact_push import list_pushed
+from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index, list_blobs
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.manifests import list_values
-from cloudless.core.model import ArtifactKind
+from cloudless.core.compose.safeguards.facts import FolderDeletion
+from cloudless.core.compose.safeguards.folder_deletions import list_irreplaceable
 from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from cloudless.core.volumes.folder_safeguards import predict_deletions
-from cloudless.errors import CloudlessError, MethodNotAllowed
+from cloudless.errors import CloudlessError, Denied
+from cloudless.rpc.v1.artifact_pb2 import Artifact, ListArtifactsRequest
+from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_FOLDER
 
 LISTED_FILES_MAX = 50
 _HEADS_MAX = 50
 _SQLITE_PAGE_BYTES_MIN = 512
 
 
-def describe_folder_deletions(deployment: Deployment) -> Iterator[str]:
-    """Yield a warning for each volume from which `up` would delete files."""
+def predict_folder_deletions(deployment: Deployment) -> Iterator[FolderDeletion]:
+    """Yield an entry for each volume from which `up` would delete files."""
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     for name, folder in deployment.conversion.prerequisites.folders.items():
         if name not in claims or name not in deployment.volumes or folder.missing or has_unreadable_files(folder):
             continue
         try:
-            paths = _list_deletions(deployment, folder)
-        except CloudlessError as error:
-            reason = (
-                ("the cluster runs a cloudless version older than 0.4")
-                if isinstance(error, MethodNotAllowed)
-                else error.message
-            )
-            yield (
-                f"cannot determine which files would be deleted from volume {name} by pushing {folder.path}: {reason}"
-            )
+            deletion = _predict_deletion(deployment, folder)
+        except Denied:  # A viewer can plan, but cannot deploy.
             continue
-        if paths:
-            lines = [f"  {repr(path)[1:-1]}" for path in paths[:LISTED_FILES_MAX]]
-            lines += [f"  and {len(paths) - LISTED_FILES_MAX} more"] if len(paths) > LISTED_FILES_MAX else []
-            heading = (
-                f"these files no longer exist in {folder.path} and will be deleted from volume {name} (files "
-                "created or modified by a task are kept):"
-            )
-            yield "\n".join((heading, *lines))
+        except CloudlessError as error:
+            deletion = FolderDeletion(name, folder.path, error=error.message)
+        if deletion is not None:
+            yield deletion
 
 
-def _list_deletions(deployment: Deployment, folder: Folder) -> list[str]:
-    digest = _find_deployed_digest(deployment, folder.name)
+def describe_deletion(deletion: FolderDeletion) -> str:
+    paths = deletion.paths
+    lines = [f"  {repr(path)[1:-1]}" for path in paths[:LISTED_FILES_MAX]]
+    lines += [f"  and {len(paths) - LISTED_FILES_MAX} more"] if len(paths) > LISTED_FILES_MAX else []
+    heading = (
+        f"these files no longer exist in {deletion.directory} and will be deleted from volume {deletion.volume} (files "
+        "created or modified by a task are kept):"
+    )
+    return "\n".join((heading, *lines))
+
+
+def _predict_deletion(deployment: Deployment, folder: Folder) -> FolderDeletion | None:
+    artifacts = deployment.client.call(LIST_ARTIFACTS, ListArtifactsRequest(namespace=deployment.namespace)).artifacts
+    versions = (entry for entry in artifacts if (entry.kind, entry.name) == (ARTIFACT_KIND_FOLDER, folder.name))
+    newest = next(versions, Artifact())
+    digest = _find_mounted_digest(deployment, folder.name) or newest.digest  # After `down`, nothing mounts the folder.
     tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory) if digest else None
     if tree is None or digest == digest_of(encode_index(tree.index)):
-        return []
+        return None
     deployed = read_index(deployment.client, deployment.namespace, digest)
     candidates = predict_deletions(deployed, tree.index, lambda path: False)
     databases = _find_sqlite_files(deployment, digest, deployed, set(candidates))
-    return [path for path in candidates if path not in databases]
+    paths = [path for path in candidates if path not in databases]
+    if not paths:
+        return None
+    tracked = list_tracked_files(folder.path, deployment.last_source.commit)
+    irreplaceable = list_irreplaceable(paths, deployed, tree.index, tracked=tracked, uploader=newest.pushed_by)
+    return FolderDeletion(folder.name, folder.path, paths, irreplaceable)
 
 
-def _find_deployed_digest(deployment: Deployment, name: str) -> str:
-    """Return the digest of the uploaded folder that was last copied into the volume `name`.
-
-    After `down`, this is the most recently pushed version.
-    """
+def _find_mounted_digest(deployment: Deployment, name: str) -> str:
+    """Return the digest of the uploaded folder that a service has last copied into the volume `name`."""
     workloads = sorted(deployment.deployed.services.values(), key=lambda workload: -workload.record.updated_at_ms)
     mounted = (mount.folder_digest for w in workloads for mount in w.record.spec.volumes if mount.claim == name)
-    pushed = list_pushed(deployment.client, deployment.namespace)
-    latest = (artifact.digest for artifact in pushed if (artifact.kind, artifact.name) == (ArtifactKind.FOLDER, name))
-    return next(filter(None, (*mounted, *latest)), "")
+    return next(filter(None, mounted), "")
 
 
 def _find_sqlite_files(deployment: Deployment, digest: str, index: Index, paths: set[str]) -> set[str]:

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.local_docker import docker_cli, docker_project
 from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.compose.takeover.decision import find_decision
 from cloudless.client.progress import warn
 from cloudless.core.compose.plan.manifests import list_values
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import Unavailable
 
 
@@ -68,25 +68,15 @@ def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalP
     return LocalProject(containers, missing, existing_volumes, decided_claims)
 
 
-def confirm_without_local_data(deployment: Deployment, local: LocalProject, *, assume_yes: bool) -> None:
+def confirm_without_local_data(deployment: Deployment, local: LocalProject) -> None:
     """Request a confirmation before a project is deployed without its data from the local Docker."""
     names = list(local.volumes.values()) or [container.name for container in local.containers]
     problem = (
         f"project {deployment.project.name} would start without the data that Docker on this machine has in "
         f"{'volume' if local.volumes else 'container'} {', '.join(names)}"
     )
-    if assume_yes:
-        warn(problem)
-        return
-    confirmation = Confirmation(
-        namespace=deployment.namespace,
-        problem=problem,
-        remedy="to copy the data to the cluster, run `cloudless compose up --take-over`",
-        question="Continue without this data? Docker keeps its copy.",
-        details=[f"warning: {problem}"],
-        abandons_data=True,
-    )
-    deployment.hooks.confirm(deployment.client, confirmation)
+    remedy = "to copy the data to the cluster, run `cloudless compose up --take-over`"
+    deployment.review.confirm([Risk(RiskKind.EMPTY_VOLUME, problem, remedy)])
 
 
 def find_anonymous_sources(deployment: Deployment, containers: list[docker_project.Container]) -> dict[str, str]:

@@ -7,26 +7,25 @@ from functools import cache, partial
 
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.progress import report, warn
+from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.compose.safeguards.risk import OPT_IN_LINE, Risk, RiskKind
-from cloudless.errors import Conflict
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind, build_risk_error, select_blocking
 
 
 class RiskReview:
     """The decisions of one command. A risk that has been reviewed once is not reported again.
 
-    `is_enforced` is the project's `confirmRisks`, or None for a preview.
+    `confirm_risks` is the setting of the Compose file, if the command reads one.
     """
 
     def __init__(
-        self, client: Client, hooks: Hooks, namespace: str, accepted: Collection[str], *, is_enforced: bool | None
+        self, client: Client, hooks: Hooks, namespace: str, accepted: Collection[str], *, confirm_risks: bool = True
     ) -> None:
         self._client = client
         self._hooks = hooks
         self._namespace = namespace
         self._accepted = set(accepted)
-        self._is_enforced = is_enforced
+        self._confirm_risks = confirm_risks
         self._reviewed: set[Risk] = set()
 
     def accept(self, *kinds: RiskKind) -> None:
@@ -63,26 +62,13 @@ class RiskReview:
         self._hooks.confirm(self._client, confirmation)
 
     def _decide_unattended(self, risks: Sequence[Risk]) -> None:
-        refused = [risk for risk in risks if self._is_refused(risk.kind)]
+        blocking = select_blocking(risks, confirm_risks=self._confirm_risks)
         for risk in risks:
-            if risk not in refused:
+            if risk not in blocking:
                 warn(str(risk))
-        if refused:
-            entries = "".join(f"\n- {risk}" for risk in refused)
-            option = self._hooks.describe_acceptance(list(dict.fromkeys(risk.kind for risk in refused)))
-            raise Conflict(
-                f"stopped before changes that may be mistakes:{entries}",
-                hint=f"follow the advice above; or, if this is deliberate, {option}",
-            )
-        if self._is_enforced is False and any(risk.kind is not RiskKind.NEW_DIRECTORY for risk in risks):
-            report(
-                "note: the command continues, because there is no terminal; to make it stop in such cases, add "
-                f"`{OPT_IN_LINE}` at the top level of the Compose file"
-            )
-
-    def _is_refused(self, kind: RiskKind) -> bool:
-        # A CI job without a Git remote may use a new directory for each deployment.
-        return self._hooks.always_refuses(kind) or (bool(self._is_enforced) and kind is not RiskKind.NEW_DIRECTORY)
+        if blocking:
+            kinds = list(dict.fromkeys(risk.kind for risk in blocking))
+            raise build_risk_error(blocking, self._hooks.describe_acceptance(kinds))
 
     def _describe(self, risk: Risk) -> str:
         return f"{risk}; to deploy anyway, {self._hooks.describe_acceptance([risk.kind])}"

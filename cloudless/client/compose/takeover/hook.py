@@ -42,13 +42,13 @@ class TakeoverHook:
     The default never migrates anything, and requests a confirmation before a project starts without its data.
     """
 
-    def decide(self, deployment: Deployment, *, assume_yes: bool) -> PlannedTakeover | None:
+    def decide(self, deployment: Deployment) -> PlannedTakeover | None:
         """Decide whether `up` migrates a local Docker Compose project. Return None if there is nothing to decide."""
         require_no_hand_back(deployment)
         local = find_local_project(deployment)
         if local is None:
             return None
-        confirm_without_local_data(deployment, local, assume_yes=assume_yes)
+        confirm_without_local_data(deployment, local)
         claims = local.decided_claims.union(deployment.full_conversion.prerequisites.volumes, local.volumes)
         return _DeclinedTakeover(deployment, claims)
 

@@ -32,9 +32,9 @@ from cloudless.core.compose.project import Origin
 from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
 from cloudless.core.compose.releases.history import find_deployed_source, plan_deployment_release
 from cloudless.core.compose.releases.services import get_service_name, list_services
-from cloudless.core.compose.safeguards.console_changes import CONFIRMED_KINDS
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
 from cloudless.core.compose.safeguards.release_source import build_source
+from cloudless.core.compose.safeguards.risk import select_blocking
 from cloudless.core.compose.safeguards.table import list_risks, list_violations
 from cloudless.core.compose.self_contained.cluster_problems import locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
@@ -108,13 +108,12 @@ class Deployment:
             self.problems += _find_placeholders(desired, self._applied)
 
     def list_risks(self) -> list[str]:
-        """Return the risks that need a confirmation only with `confirmRisks`."""
-        return [str(risk) for risk in list_risks(self.facts) if risk.kind not in CONFIRMED_KINDS]
+        return list(map(str, list_risks(self.facts)))
 
     def list_confirmations(self) -> list[str]:
-        confirmations = self.list_risks() if self._record.confirms_risks(self._submission.desired.project) else []
-        confirmations += (str(risk) for risk in list_risks(self.facts) if risk.kind in CONFIRMED_KINDS)
-        return [*confirmations, *self.values.confirmations, *self._submission.contents.confirmations]
+        confirm_risks = self._submission.desired.project.inputs.confirm_risks
+        risks = map(str, select_blocking(list_risks(self.facts), confirm_risks=confirm_risks))
+        return [*risks, *self.values.confirmations, *self._submission.contents.confirmations]
 
     def list_overwritten_edits(self, name: str) -> list[ConsoleEdit]:
         """Return the edits that a workload loses, even if the deployment itself is recorded as an edit."""

@@ -35,6 +35,7 @@ from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.safeguards.console_changes import find_checkout
 from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
 from cloudless.core.compose.safeguards.facts import FrontEnd
+from cloudless.core.compose.safeguards.risk import build_risk_error
 from cloudless.core.compose.self_contained.cluster_problems import locate_problems
 from cloudless.core.compose.self_contained.inputs_and_outputs import (
     ENV_FILE,
@@ -172,7 +173,7 @@ class ComposeDeployHandler:
                 hint="review the new plan, and deploy again",
             )
         if (confirmations := deployment.list_confirmations()) and not request.confirmed:
-            raise Conflict(f"the deployment needs a confirmation: {'; '.join(confirmations)}", hint="set `confirmed`")
+            raise build_risk_error(confirmations, "set `confirmed`")
         secrets = (entry.value for entry in submission.contents.values if entry.kind is Kind.SECRET)
         register_secret(*(value.decode(errors="replace").strip() for value in secrets if PLACEHOLDER not in value))
         change, response = deployment.build_transaction()

@@ -43,7 +43,6 @@ def build_deployment_record(
         volumes=frozenset(volumes),
         folders=frozenset(folders),
         host_path_node=facts.host_path_node if facts.host_path_node in pinned_nodes else "",
-        confirm_risks=desired.project.inputs.confirm_risks if facts.supports(feature_gates.RELEASE_SOURCES) else None,
     )
 
 
@@ -58,7 +57,6 @@ def merge_records(record: ProjectRecord, deployment: ProjectRecord, services: Co
         folders=record.folders | deployment.folders,
         bind_mounts=deployment.bind_mounts or record.bind_mounts,
         host_path_node=record.host_path_node or deployment.host_path_node,
-        confirm_risks=record.confirm_risks if deployment.confirm_risks is None else deployment.confirm_risks or None,
         removed_bind_mounts={
             service: checkout for service, checkout in record.removed_bind_mounts.items() if service not in services
         },

@@ -18,11 +18,13 @@ class Diagnostics:
     The same message for the same line is reported only once, even if several YAML aliases refer to that line. A
     warning is reported once for the whole project.
 
-    `set_variables` are the referenced variables that have a value. `definitions` come from the project's env files.
+    `set_variables` are the referenced variables that have a value, and `required_variables` have a reference
+    without a default. `definitions` come from the project's env files.
     """
 
     def __init__(self) -> None:
         self.set_variables: set[str] = set()
+        self.required_variables: set[str] = set()
         self.definitions: dict[str, Node] = {}
         self._errors: dict[tuple[SourceLocation, KeyPath, str], tuple[SourceLocation, KeyPath, str]] = {}
         self._warnings: dict[str, list[tuple[SourceLocation, KeyPath]]] = {}

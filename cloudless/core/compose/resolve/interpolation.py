@@ -71,6 +71,8 @@ def interpolate_string(
         if may_be_literal and is_secret:
             findings.warn(place, path, _DOLLAR_IN_VALUE)
             return
+        if not has_operator:
+            findings.required_variables.add(name)
         if is_unset:
             findings.add_unset_variable(place, name)
         if variables.get(name):

@@ -20,14 +20,15 @@ _CONTEXT_VARIABLE = "CLOUDLESS_CONTEXT"
 
 def collect_inputs(assembled: Node, resolved: Node, scope: Scope, sources: FileLoader) -> ProjectInputs:
     """`assembled` still has the empty settings and `env_file`, and only `resolved` has the contents of these files."""
-    empty_variables = (*_list_empty_variables(assembled), *_list_empty_variables(resolved))
+    findings = sources.findings
+    empty_variables = (*_list_empty_variables(assembled, findings), *_list_empty_variables(resolved, findings))
     services = {name: assembled["services"][name] for name in resolved["services"].entries}
     return replace(
-        read_settings(resolved, scope, sources.findings),
+        read_settings(resolved, scope, findings),
         read_files=sources.list_read_files(),
         compose_files=tuple(relpath(file.value, scope.directory) for file in scope.files if file.value != STDIN),
         has_default_override=scope.has_default_override,
-        set_variables=tuple(sorted(sources.findings.set_variables)),
+        set_variables=tuple(sorted(findings.set_variables)),
         empty_variables=tuple(dict.fromkeys(empty_variables)),
         empty_env_files=tuple(_list_empty_env_files(services, scope, sources)),
     )
@@ -35,7 +36,7 @@ def collect_inputs(assembled: Node, resolved: Node, scope: Scope, sources: FileL
 
 def read_settings(document: Node, scope: Scope, findings: Diagnostics) -> ProjectInputs:
     bindings = tuple(_list_bindings(document, scope, findings))
-    return ProjectInputs(bindings=bindings, confirm_risks=document["x-cloudless"]["confirmRisks"].value)
+    return ProjectInputs(bindings=bindings, confirm_risks=document["x-cloudless"]["confirmRisks"].value is not False)
 
 
 def warn_about_context_variable(findings: Diagnostics) -> None:
@@ -44,14 +45,18 @@ def warn_about_context_variable(findings: Diagnostics) -> None:
         findings.warn(definition.place, (_CONTEXT_VARIABLE,), message)
 
 
-def _list_empty_variables(document: Node) -> Iterator[EmptyInput]:
+def _list_empty_variables(document: Node, findings: Diagnostics) -> Iterator[EmptyInput]:
     for path, node in document.walk():
         if path[2:3] == ("build",) and path[3:4] != ("args",):
             continue  # Settings such as `cache_from` are not deployed.
         for name in node.empty_variables:
-            is_optional = f"${{{name}:-" in node.source_text or f"${{{name}-" in node.source_text
-            if not (is_optional and path[2:3] in (("build",), ("labels",))):  # Often, only a CI job sets these.
-                yield EmptyInput(name, path, may_be_literal=_may_be_literal(name, node.source_text))
+            has_default = f"${{{name}:-" in node.source_text or f"${{{name}-" in node.source_text
+            if has_default and path[2:3] in (("build",), ("labels",)):
+                continue  # Often, only a CI job sets these.
+            may_be_literal = _may_be_literal(name, node.source_text)
+            yield EmptyInput(
+                name, path, may_be_literal=may_be_literal, is_optional=name not in findings.required_variables
+            )
 
 
 def _may_be_literal(name: str, source_text: str) -> bool:

@@ -21,6 +21,22 @@ def find_empty_values(
     inputs: ProjectInputs, manifests: Mapping[str, Manifest], deployed: Mapping[str, WorkloadSpec], last: ReleaseSource
 ) -> Iterator[Risk]:
     """`manifests` and `deployed` are keyed by service, and `last` is the source of the deployed release."""
+    for name, paths in find_erased_variables(inputs, manifests, deployed, last).items():
+        yield Risk(
+            RiskKind.EMPTY_VALUE,
+            f"variable {name} is unset or empty, which would erase its deployed value in {_summarize(paths)}",
+            f"set {name} in the project's env file or in the environment",
+        )
+    updated = manifests.keys() & deployed.keys()
+    for file in inputs.empty_env_files:
+        if file.service in updated and file.name not in last.empty_inputs:
+            yield from _find_removed_variables(file, manifests[file.service], deployed[file.service])
+
+
+def find_erased_variables(
+    inputs: ProjectInputs, manifests: Mapping[str, Manifest], deployed: Mapping[str, WorkloadSpec], last: ReleaseSource
+) -> dict[str, list[str]]:
+    """Map each empty variable to the deployed settings that it would erase."""
     updated = manifests.keys() & deployed.keys()
     settings: dict[str, list[str]] = {}
     for empty in inputs.empty_variables:
@@ -30,15 +46,7 @@ def find_empty_values(
             is_erased = bool(updated) and not empty.service and empty.name in last.set_variables
         if is_erased:
             settings.setdefault(empty.name, []).append(format_path(empty.path[:4]).removeprefix("services."))
-    for name, paths in settings.items():
-        yield Risk(
-            RiskKind.EMPTY_VALUE,
-            f"variable {name} is unset or empty, which would erase its deployed value in {_summarize(paths)}",
-            f"set {name} in the project's env file or in the environment",
-        )
-    for file in inputs.empty_env_files:
-        if file.service in updated and file.name not in last.empty_inputs:
-            yield from _find_removed_variables(file, manifests[file.service], deployed[file.service])
+    return settings
 
 
 def _erases_setting(empty: EmptyInput, manifest: Manifest, deployed: WorkloadSpec, last: ReleaseSource) -> bool:

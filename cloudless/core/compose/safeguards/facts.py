@@ -16,7 +16,7 @@ from cloudless.core.compose.project import Origin
 from cloudless.core.compose.safeguards.data_locations import Location
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
-from cloudless.core.model import ReleaseSource, WorkloadRecord
+from cloudless.core.model import ReleaseSource, VolumeRestore, WorkloadRecord
 
 
 class FrontEnd(Flag):
@@ -41,6 +41,20 @@ class ReplacedSecret(NamedTuple):
     updated_by: str
 
 
+class FolderDeletion(NamedTuple):
+    """The files that a new version of the writable folder `directory` deletes from `volume`.
+
+    `irreplaceable` are those of the `paths` that neither Git nor a build can produce again. With an `error`, the files
+    are unknown.
+    """
+
+    volume: str
+    directory: str
+    paths: Sequence[str] = ()
+    irreplaceable: Sequence[str] = ()
+    error: str = ""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckoutFacts:
     """The facts that only the machine with the project's files has.
@@ -48,7 +62,7 @@ class CheckoutFacts:
     - `origin`: the checkout, unless the user has chosen the project's name with an option.
     - `has_directory`: whether a directory exists on this machine.
     - `origin_warning`: set if the project has never been deployed from this checkout.
-    - `changed_services`: the deployed services whose manifests would change.
+    - `changed_services`: the deployed services whose manifests would change, or whose images are built.
     - `private_override`: an override file that Git ignores, and that would be deployed for the first time.
     - `bind_mounts`: the checkout from which the local paths will be mounted, or None if they are copied.
     - `local_checkout`: this checkout, if this machine is a node.
@@ -62,6 +76,7 @@ class CheckoutFacts:
     private_override: str = ""
     newer_commit: NewerCommit | None = None
     replaced_secrets: Sequence[ReplacedSecret] = ()
+    folder_deletions: Sequence[FolderDeletion] = ()
     bind_mounts: BindMounts | None = None
     local_checkout: BindMounts | None = None
     convert_with_bind_mounts: Callable[[BindMounts], Conversion] | None = None
@@ -74,6 +89,7 @@ class SafeguardFacts:
     - `services`: the services to apply. `compose run` converts its own service too, but does not apply it.
     - `previous`: each service as it is deployed, or as it was last released if it has been removed.
     - `volume_nodes`: the node of each volume.
+    - `restores`: the latest restore of each volume, which names the source of a clone.
     - `database_risks`: the result of the database check.
     - `convertible_volumes`: the volumes that `--upgrade-data` can convert. `converts_data` is that option.
     - `has_files`: whether each location from `list_searched_locations` has data. A missing one may have data.
@@ -88,6 +104,7 @@ class SafeguardFacts:
     cluster_id: str = ""
     lacks_docker: bool = False
     volume_nodes: Mapping[str, str] = field(default_factory=dict)
+    restores: Mapping[str, VolumeRestore] = field(default_factory=dict)
     database_risks: Sequence[DatabaseRisk] = ()
     convertible_volumes: Collection[str] = ()
     converts_data: bool = False

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cloudless.errors import FieldViolation, InvalidSpec
+from cloudless.core.confirmation import build_unconfirmed_error
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
-OPT_IN_LINE = "x-cloudless: {confirmRisks: true}"
 RENAME_REMEDY = "if yours is a different project, rename it with -p or the `name` field in the Compose file"
 
 
@@ -29,7 +29,12 @@ class RiskKind(StrEnum):
     DELETED_FILES = "deleted-files"
     PUBLIC_DATABASE = "public-database"
     ROUTE_BYPASS = "route-bypass"
-    DRILL = "drill"
+    CLONED_DATA = "cloned-data"
+    PARTIAL_ROLLBACK = "partial-rollback"
+
+
+_ALWAYS_CONFIRMED = (RiskKind.SECRET, RiskKind.DETACHED_DATA, RiskKind.NEW_DIRECTORY, RiskKind.OTHER_PROJECT)
+"""These risks suggest that the Compose file is the wrong one, so its `confirmRisks: false` does not count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +52,17 @@ class Risk:
 
     def __str__(self) -> str:
         return f"{self.problem}; {self.remedy}"
+
+
+def select_blocking(risks: Iterable[Risk], *, confirm_risks: bool) -> list[Risk]:
+    """Return the risks that stop a deployment if nobody can be asked. `confirm_risks` is the file's setting."""
+    return [risk for risk in risks if confirm_risks or risk.kind in _ALWAYS_CONFIRMED]
+
+
+def build_risk_error(risks: Iterable[Risk | str], instruction: str) -> Conflict:
+    entries = "".join(f"\n- {risk}" for risk in risks)
+    problem = f"stopped before changes that may be mistakes:{entries}"
+    return build_unconfirmed_error(problem, instruction, "follow the advice above")
 
 
 def parse_kinds(names: Iterable[str]) -> tuple[RiskKind, ...]:

@@ -16,9 +16,13 @@ from cloudless.core.compose.safeguards import (
     hidden_data,
     requirements,
 )
+from cloudless.core.compose.safeguards.cloned_data import find_online_clones
 from cloudless.core.compose.safeguards.detached_volumes import find_stranded_data
 from cloudless.core.compose.safeguards.empty_values import find_empty_values
+from cloudless.core.compose.safeguards.exposure import find_exposed_services
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
+from cloudless.core.compose.safeguards.folder_deletions import find_deleted_files
+from cloudless.core.compose.safeguards.missing_secrets import find_missing_secrets
 from cloudless.core.compose.safeguards.passwords import find_changed_passwords
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import UserError
@@ -91,8 +95,12 @@ SAFEGUARDS: tuple[Requirement | RiskRule, ...] = (
     RiskRule(bind_mount_changes.find_abandoned_checkout, _CLI),
     RiskRule(hidden_data.find_shadowed_folders, _PRODUCTION),
     RiskRule(_find_variable_changes, _PRODUCTION),
+    RiskRule(find_missing_secrets, _PRODUCTION),
     RiskRule(hidden_data.find_changed_mounts, _PRODUCTION),
     RiskRule(_find_database_changes, _PRODUCTION),
+    RiskRule(find_deleted_files, FrontEnd.CHECKOUT),
+    RiskRule(find_exposed_services, _PRODUCTION),
+    RiskRule(find_online_clones, _PRODUCTION),
     RiskRule(hidden_data.find_removed_services, _PRODUCTION),
     RiskRule(console_changes.find_removed_mounts, FrontEnd.CONSOLE),
     RiskRule(checkout_changes.find_renamed_project, FrontEnd.CHECKOUT),

@@ -25,6 +25,7 @@ HISTORY = release_pb2.ListReleasesResponse(
 def answer_rollback(coordinator, **fields):
     response = release_pb2.RestoreReleaseResponse(restored_number=1, replaced_number=2, number=3, **fields)
     coordinator.answer(rpc_catalog.RESTORE_RELEASE, response)
+    coordinator.answer(rpc_catalog.LIST_RELEASES, HISTORY)
 
 
 def list_committed(coordinator):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose.placement import mount_choice
+from cloudless.client.compose.placement import large_copies
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.errors import Denied
@@ -73,14 +73,12 @@ def test_another_machine_keeps_the_bind_mounts_even_after_down(
     assert not Path("inbox").exists()
 
 
-@pytest.mark.parametrize(("answer", "is_bound"), [("y\n", True), ("n\n", False)])
-def test_a_terminal_on_a_node_is_asked_once(compose, cluster, terminal, answer, is_bound):
-    assert "Use bind mounts" in compose("up", "-d", stdin=answer).stderr
-    assert "Use bind mounts" not in compose("up", "-d").stderr
-    assert all(list_host_paths(cluster)) == is_bound
+def test_a_terminal_on_a_node_copies_the_paths_without_a_question(compose, cluster, terminal):
+    compose("up", "-d", stdin="\n")
+    assert list_host_paths(cluster) == [None, None]
 
 
-def test_a_user_who_may_not_mount_host_paths_gets_no_offer(compose, cluster, coordinator, terminal):
+def test_a_user_who_may_not_mount_host_paths_can_copy_them(compose, cluster, coordinator):
     def apply(request):
         if "hostPath" in request.manifest:
             raise Denied("hostPath is a privilege")
@@ -88,7 +86,7 @@ def test_a_user_who_may_not_mount_host_paths_gets_no_offer(compose, cluster, coo
 
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
     assert "hostPath is a privilege" in compose("up", "-d", "--bind-mounts", code=6).stderr
-    assert "Use bind mounts" not in compose("up", "-d").stderr
+    compose("up", "-d")
     assert list_host_paths(cluster) == [None, None]
 
 
@@ -142,7 +140,7 @@ def test_moving_the_bind_mounts_to_another_node_needs_a_confirmation(compose, cl
     compose("up", "-d", "--bind-mounts")
     set_local_node(coordinator, "n2")
     assert "would no longer see the data" in compose("up", "-d", "--bind-mounts", code=5).stderr
-    compose("up", "-d", "--bind-mounts", "--yes")
+    compose("up", "-d", "--bind-mounts", "--accept=detached-data")
     assert cluster.workloads["shop", "archive"]["spec"]["placement"]["nodeSelector"] == {NODE_LABEL: "n2"}
 
 
@@ -157,12 +155,12 @@ def test_a_service_that_runs_elsewhere_gets_a_copy_of_a_read_only_path(compose, 
 
 def test_only_a_terminal_is_asked_before_a_large_copy(compose, coordinator, monkeypatch, request):
     set_local_node(coordinator, "")
-    monkeypatch.setattr(mount_choice, "UNCONFIRMED_COPY_BYTES_MAX", 2_999)
+    monkeypatch.setattr(large_copies, "UNCONFIRMED_COPY_BYTES_MAX", 2_999)
     compose("up", "-d")
     request.getfixturevalue("terminal")
     assert "3.0 kB would be copied to the cluster" in compose("up", "-d", stdin="n\n", code=130).stderr
     assert "Copy the files?" not in compose("up", "-d", "--yes").stderr
-    monkeypatch.setattr(mount_choice, "UNCONFIRMED_COPY_BYTES_MAX", 3_000)
+    monkeypatch.setattr(large_copies, "UNCONFIRMED_COPY_BYTES_MAX", 3_000)
     assert "Copy the files?" not in compose("up", "-d").stderr
 
 
@@ -175,13 +173,13 @@ def test_after_a_rollback_to_bind_mounts_the_older_copy_needs_a_confirmation(
     write({"archive": ARCHIVE, "other": {"image": "x", "restart": "always"}})
     compose("up", "-d", "--bind-mounts")
     bound = cluster.workloads["shop", "archive"]
-    compose("up", "-d", "--no-bind-mounts", "--yes", *(() if is_switch_recorded else ("archive",)))
+    compose("up", "-d", "--no-bind-mounts", "--accept=detached-data", *(() if is_switch_recorded else ("archive",)))
     cluster.workloads["shop", "archive"] = bound
     if is_removed:
         compose("down")
     done = compose("up", "-d", *(() if is_switch_recorded else ("--no-bind-mounts",)), code=5)
     assert "would use the older data in volume dir-inbox" in done.stderr
-    compose("up", "-d", "--no-bind-mounts", "--yes")
+    compose("up", "-d", "--no-bind-mounts", "--accept=detached-data")
     compose("down")
     assert "older data" not in compose("up", "-d").stderr
 
@@ -192,6 +190,6 @@ def test_after_a_rollback_to_another_checkout_the_recorded_checkout_needs_a_conf
     compose("up", "-d", "--bind-mounts")
     first = cluster.workloads["shop", "archive"]
     set_local_node(coordinator, "n2")
-    compose("up", "-d", "--bind-mounts", "--yes")
+    compose("up", "-d", "--bind-mounts", "--accept=detached-data")
     cluster.workloads["shop", "archive"] = first
     assert f"would no longer see the data in {folder}/inbox on node n1" in compose("up", "-d", code=5).stderr

@@ -47,7 +47,7 @@ def test_an_offline_node_that_delays_the_removal_is_named(coordinator):
 def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused_lines(coordinator):
     write({"db": {"image": "x", "runtime": "kata"}}, volumes={"data": None})
     held = hold(coordinator, service("db", volumes=MOUNTS), service("old"), volumes=VOLUMES)
-    done = run(coordinator, "compose", "down", "-v")
+    done = run(coordinator, "compose", "down", "-v", "-y")
     assert (list(held), deleted(coordinator, rpc_catalog.DELETE_VOLUME)) == (["old"], ["data", "db.b.0"])
     assert (f"kept the data in {FOLDER}:" in done.stderr, "kept volume renamed:" in done.stderr) == (True, True)
     assert "old was not removed" in done.stderr
@@ -58,15 +58,15 @@ def test_a_volume_that_the_file_calls_external_or_does_not_have_stays(coordinato
     for services in ((), ("db",)):
         lent = {"name": "d", "persistent": True, "claim": "lent"}
         hold(coordinator, service("db", volumes=[*MOUNTS, lent]), volumes=["data", "lent"])
-        assert "kept volume data, lent:" in run(coordinator, "compose", "down", "-v", *services).stderr
+        assert "kept volume data, lent:" in run(coordinator, "compose", "down", "-v", "-y", *services).stderr
 
 
 def test_by_name_alone_no_volume_is_deleted_from_a_namespace_that_never_had_the_project(coordinator):
     hold(coordinator, service("other", project=""), volumes=VOLUMES)
-    run(coordinator, "compose", "-p", "shop", "down", "-v")
+    run(coordinator, "compose", "-p", "shop", "down", "-v", "-y")
     hold(coordinator, volumes=VOLUMES)
-    run(coordinator, "compose", "-p", "blog", "-n", "shop", "down", "-v")
-    assert run(coordinator, "compose", "-p", "shop", "down", "-v").exit_code == 0
+    run(coordinator, "compose", "-p", "blog", "-n", "shop", "down", "-v", "-y")
+    assert run(coordinator, "compose", "-p", "shop", "down", "-v", "-y").exit_code == 0
     assert not has_written(coordinator)
 
 
@@ -128,7 +128,7 @@ def test_down_v_names_the_copies_of_deleted_volumes(coordinator):
         for state in ("FREE", "COPY")
     ]
     coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=volumes))
-    text = run(coordinator, "compose", "-p", "shop", "down", "-v").stderr
+    text = run(coordinator, "compose", "-p", "shop", "down", "-v", "-y").stderr
     assert (text.count("kept a copy"), "`cloudless volume delete shop/data --id copy`" in text) == (1, True)
 
 
@@ -136,7 +136,7 @@ def test_down_v_does_not_advise_deleting_a_copy_whose_record_was_lost(coordinato
     hold(coordinator, service("db", volumes=MOUNTS))
     copy = {"namespace": "shop", "name": "data", "id": "only", "node_id": "n1", "state": "COPY"}
     coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=[copy]))
-    text = run(coordinator, "compose", "-p", "shop", "down", "-v").stderr
+    text = run(coordinator, "compose", "-p", "shop", "down", "-v", "-y").stderr
     assert ("`cloudless volume adopt shop/data --id only`" in text, "volume delete" in text) == (True, False)
 
 

@@ -34,7 +34,7 @@ def test_a_second_checkout_with_another_volume_gets_no_contradictory_warnings(co
     compose("up", "-d")
     monkeypatch.chdir(shutil.copytree(folder, folder.parent / "second/shop"))
     write({"db": {"image": "x", "volumes": ["new:/data"]}}, volumes={"new": None})
-    output = compose("up", "-d").stderr
+    output = compose("up", "-d", code=5).stderr
     assert "never from this directory, but its service db would be updated;" in output
     assert "service db would start without the data at /data" in output
     assert "would keep its data" not in output

@@ -119,7 +119,7 @@ def test_the_volume_of_a_disabled_profile_needs_a_confirmation_and_can_be_added(
     store("index", {"terms": "cluster"})
     cluster.configs["shop", RECORD_CONFIG] = [encode_record(ProjectRecord(name="shop", volumes=frozenset({"index"})))]
     assert "volume index, which no enabled service mounts" in compose(*HAND_BACK, code=5)
-    compose(*HAND_BACK, "--yes")
+    compose(*HAND_BACK, "--accept=detached-data")
     docker.fill("shop_a", {"rows": "newer"})
     store("a", {"rows": "restored"})
     compose("--profile", "search", *HAND_BACK)

@@ -88,7 +88,7 @@ def test_kept_volumes_reserve_the_name_until_they_are_deleted(compose, checkout,
     compose("up", "-d", code=5)
     compose("down", "-v", code=5)
     checkout("ann", FIRST)
-    compose("down", "-v")
+    compose("down", "-v", "-y")
     assert cluster.volume_names() == []
     checkout("bob", SECOND)
     compose("up", "-d")
@@ -105,7 +105,7 @@ def test_kept_volumes_reserve_the_name_until_they_are_deleted(compose, checkout,
         ("git@example.com:bob/shop.git", "shop", FIRST, 0),
         ("git@example.com:bob/shop.git", "shop", SECOND, 5),
         ("", "shop", FIRST, 0),
-        ("", "shop", {**FIRST, "db": {**DB, "image": "postgres:18"}, "new": {"image": "x"}}, 0),
+        ("", "shop", {**FIRST, "db": {**DB, "image": "postgres:18"}, "new": {"image": "x"}}, 5),
         ("", "shop", SECOND, 5),
         ("", "shop", {"db": {**DB, "image": "mysql"}, "billing": {"image": "other"}}, 5),
         ("git@example.com:acme/wiki.git", "shop", FIRST, 5),
@@ -194,12 +194,12 @@ def test_a_project_without_a_record_keeps_working(compose, checkout, cluster):
     del cluster.configs[RECORD]
     checkout("bob", {"db": DB})
     compose("down", "--remove-orphans")
-    compose("down", "-v")
+    compose("down", "-v", "-y")
     assert cluster.volume_names() == []
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("command", ["up -d", "down -v", "-p shop down -v"])
+@pytest.mark.parametrize("command", ["up -d", "down -v -y", "-p shop down -v -y"])
 @pytest.mark.parametrize(
     ("services", "code"),
     [({"wiki": {"image": "wiki"}}, 5), ({"invoices": {"image": "billing:2"}}, 0), ({}, 0)],

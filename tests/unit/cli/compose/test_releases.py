@@ -6,12 +6,10 @@ import pytest
 import yaml
 
 from cloudless.client.compose import up
-from cloudless.client.compose.releases import rollback
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.artifacts.index_encoding import encode_index
 from cloudless.core.compose.names import STOPPED_ANNOTATION
-from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, release_pb2, workload_pb2
@@ -44,20 +42,34 @@ def test_a_rollback_commits_the_release_that_it_has_previewed(coordinator, compo
 
 def test_a_volume_change_requires_a_confirmation(coordinator, compose):
     answer_rollback(coordinator, volume_changes=["service db would use volume old"])
-    refusal = compose("-p", "shop", "rollback", code=5).stderr
+    refusal = compose("-p", "shop", "rollback", "--yes", code=5).stderr
     assert refusal.count("service db would use volume old") == 1
-    assert "to roll back anyway, which deletes no data, add --yes" in refusal
-    compose("-p", "shop", "rollback", "--yes")
+    assert "add --accept empty-volume" in refusal
+    compose("-p", "shop", "rollback", "--accept=empty-volume")
     assert list(list_committed(coordinator)[0].accepted_volume_changes) == ["service db would use volume old"]
 
 
-@pytest.mark.parametrize(("confirm_risks", "code"), [(False, 0), (True, 5)])
-def test_a_database_downgrade_stops_only_with_confirm_risks(coordinator, compose, monkeypatch, confirm_risks, code):
-    monkeypatch.setattr(rollback, "read_record", lambda client, namespace: ProjectRecord(confirm_risks=confirm_risks))
+def test_a_database_downgrade_requires_a_confirmation(coordinator, compose):
     answer_rollback(coordinator, notes=["db would run MySQL 8.0"], risks=["db would run MySQL 8.0"])
-    assert compose("-p", "shop", "rollback", code=code).stderr.count("db would run MySQL 8.0") == 1
-    assert bool(list_committed(coordinator)) != confirm_risks
-    compose("-p", "shop", "rollback", "--yes")
+    assert compose("-p", "shop", "rollback", "--yes", code=5).stderr.count("db would run MySQL 8.0") == 1
+    assert not list_committed(coordinator)
+    compose("-p", "shop", "rollback", "--accept=database-version")
+
+
+def test_a_rollback_fails_if_another_command_removes_the_service(coordinator, cluster):
+    answer_rollback(coordinator, changes=[{"service": "web", "action": "changed"}])
+    hold(coordinator)
+    done = run(coordinator, "compose", "-p", "shop", "rollback")
+    assert (done.exit_code, done.stdout) == (10, "")
+    assert "another command has removed service web" in done.stderr
+
+
+def test_a_rollback_fails_if_another_release_replaces_it(coordinator, cluster):
+    answer_rollback(coordinator)
+    coordinator.answer(rpc_catalog.LIST_RELEASES, rpc_catalog.LIST_RELEASES.response(releases=[{"number": 4}]))
+    done = run(coordinator, "compose", "-p", "shop", "rollback")
+    assert done.exit_code == 10
+    assert "another command has created release 4" in done.stderr
 
 
 @pytest.mark.parametrize(("current", "synced"), [(["a"], ["site"]), (["a", "added"], [])])
@@ -73,7 +85,8 @@ def test_a_writable_folder_is_restored_only_if_no_file_would_be_deleted(coordina
 
     answer_rollback(coordinator, folder_changes=[{"name": "site", "current_digest": "new", "restored_digest": "old"}])
     coordinator.answer(rpc_catalog.INSPECT_ARTIFACT, inspect)
-    done = compose("-p", "shop", "rollback", "--yes")
+    compose("-p", "shop", "rollback", code=0 if synced else 5)
+    done = compose("-p", "shop", "rollback", "--accept=partial-rollback")
     assert list(list_committed(coordinator)[0].synced_folders) == synced
     assert ("would delete added" in done.stderr) is (not synced)
 
@@ -137,7 +150,8 @@ def test_up_does_not_roll_back_if_it_has_created_no_release(coordinator, failing
 def test_up_never_confirms_the_volume_changes_of_its_rollback(coordinator, failing_project):
     answer_rollback(coordinator, volume_changes=["service db would use volume old"])
     stderr = deploy_with_rollback(coordinator, "--yes")
-    assert "release 2 was not rolled back: service db would use volume old" in stderr
+    assert "release 2 was not rolled back" in stderr
+    assert "service db would use volume old" in stderr
     assert not list_committed(coordinator)
 
 

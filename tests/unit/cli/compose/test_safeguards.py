@@ -14,11 +14,11 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
+from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import write
 
 GIT = shutil.which("git")
 CLUSTER_ID = "0123456789012e45"
-OPT_IN = {"x-cloudless": {"confirmRisks": True}}
 DATABASE = {"db": {"image": "x", "environment": {"POSTGRES_PASSWORD": "${PW}"}}}
 
 
@@ -62,7 +62,7 @@ def git(folder, monkeypatch):
         return subprocess.check_output([GIT, *identity, *arguments], text=True).strip()
 
     run("init", "-q")
-    write({"web": {"image": "x"}}, **OPT_IN)
+    write({"web": {"image": "x"}})
     run("add", ".")
     run("commit", "-qm", "first")
     return run
@@ -109,7 +109,7 @@ def test_a_cluster_id_may_look_like_a_number_but_must_not_be_empty(up):
     ],
 )
 def test_a_missing_variable_does_not_erase_a_value(up, releases, settings, env, is_recorded):
-    write({"web": {"image": "x", **settings}}, **OPT_IN)
+    write({"web": {"image": "x", **settings}})
     derived = "\nDERIVED=key-${KEY}"
     up("KEY=hunter2" + derived)
     if not is_recorded:
@@ -122,14 +122,14 @@ def test_a_missing_variable_does_not_erase_a_value(up, releases, settings, env, 
 
 
 def test_a_variable_of_an_unselected_service_stays_protected(up):
-    write({"web": {"image": "x", "working_dir": "${DIRECTORY}"}, "cache": {"image": "x"}}, **OPT_IN)
+    write({"web": {"image": "x", "working_dir": "${DIRECTORY}"}, "cache": {"image": "x"}})
     up("DIRECTORY=/app")
     up("", "cache")
     assert "in web.working_dir" in up("", code=5)
 
 
 def test_a_missing_optional_env_file_does_not_erase_its_variables(up):
-    write({"web": {"image": "x", "env_file": [{"path": "web.env", "required": False}]}}, **OPT_IN)
+    write({"web": {"image": "x", "env_file": [{"path": "web.env", "required": False}]}})
     Path("web.env").write_text("KEY=1")
     up("")
     Path("web.env").unlink()
@@ -139,7 +139,7 @@ def test_a_missing_optional_env_file_does_not_erase_its_variables(up):
 def test_inputs_that_were_always_missing_raise_nothing(up):
     optional = [{"path": "local.env", "required": False}]
     for environment in ({"FLAGS": "-a -b ${MORE}", "OLD": "1"}, {"FLAGS": "-a ${MORE}", "NEW": "${NEW}"}):
-        write({"web": {"image": "x", "env_file": optional, "environment": environment}}, **OPT_IN)
+        write({"web": {"image": "x", "env_file": optional, "environment": environment}})
         assert "would" not in up("")
 
 
@@ -162,33 +162,103 @@ def test_inputs_that_were_always_missing_raise_nothing(up):
     ],
 )
 def test_only_a_database_password_needs_a_confirmation(up, variable, code):
-    write({"web": {"image": "x", "environment": [variable]}}, **OPT_IN)
+    write({"web": {"image": "x", "environment": [variable]}})
     up("PW=hunter1")
     assert "hunter" not in up("PW=hunter2", code=code)
 
 
-@pytest.mark.parametrize("option", ["--accept=password", "--yes"])
-def test_plan_shows_a_risk_and_only_its_own_kind_accepts_it(up, compose, option):
-    write(DATABASE, **OPT_IN)
+def test_plan_shows_a_risk_and_only_its_own_kind_accepts_it(up, compose):
+    write(DATABASE)
     up("PW=1")
-    assert "add --accept password" in up("PW=2", "--accept=empty-value", "--update-secrets", code=5)
+    assert "add --accept password" in up("PW=2", "--accept=empty-value", "--update-secrets", "--yes", code=5)
     assert "POSTGRES_PASSWORD of service db would be changed" in compose("plan").stderr
-    up("PW=2", option)
+    up("PW=2", "--accept=password")
 
 
-def test_the_opt_in_lasts_until_it_is_set_to_false(up):
+def test_a_terminal_is_asked_about_a_risk_despite_yes(up, terminal):
     write(DATABASE)
     up("PW=1")
-    assert "`x-cloudless: {confirmRisks: true}`" in up("PW=2")
-    write(DATABASE, **OPT_IN)
-    up("PW=2")
-    write(DATABASE)
-    up("PW=2")
-    up("PW=3", code=5)
+    assert "Continue anyway?" in up("PW=2", "--yes", stdin="n\n", code=130)
+
+
+def test_only_the_file_that_turns_the_confirmation_off_continues_with_a_warning(up):
     write(DATABASE, **{"x-cloudless": {"confirmRisks": False}})
-    up("PW=3")
+    up("PW=1")
+    assert "warning: the database password" in up("PW=2")
     write(DATABASE)
-    up("PW=4")
+    up("PW=3", code=5)
+
+
+def test_a_secret_is_not_replaced_although_the_confirmation_is_off(up):
+    settings = {"x-cloudless": {"confirmRisks": False}, "secrets": {"token": {"environment": "PW"}}}
+    write({"web": {"image": "x", "secrets": ["token"]}}, **settings)
+    up("PW=1")
+    assert "add --update-secrets" in up("PW=2", code=5)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("settings", "env", "name"),
+    [
+        ({"environment": {"SECRET_KEY": "${SECRET_KEY}"}}, "", "SECRET_KEY"),
+        ({"environment": {"STRIPE_KEY": "$STRIPE_KEY"}}, "STRIPE_KEY=", "STRIPE_KEY"),
+        ({"environment": {"POSTGRES_PASSWORD": "${PW}"}}, "", "PW"),
+        ({"environment": {"URL": "${URL}"}}, "URL=postgres://app:${DB_PASS}@db", "DB_PASS"),
+        ({"command": "redis-server --requirepass ${REDIS_PASSWORD}"}, "", "REDIS_PASSWORD"),
+    ],
+)
+def test_an_unset_secret_is_confirmed_once_even_in_the_first_deployment(up, settings, env, name):
+    write({"web": {"image": "x", **settings}})
+    stderr = up(env, code=5)
+    assert f"variable {name} is unset or empty" in stderr
+    assert f"`${{{name}:-}}`" in stderr
+    up(env, "--accept=empty-value")
+    up(env)
+
+
+def test_optional_secrets_and_other_variables_stay_empty(up, cluster):
+    names = "COOKIE_DOMAIN", "PASSWORD_MIN_LENGTH", "CACHE_BYPASS", "SSH_PUBLIC_KEY", "MONKEY"
+    entries = [*(f"{name}=${{{name}}}" for name in names), "SMTP_PASSWORD=${SMTP_PASSWORD:-}", "API_TOKEN"]
+    write({"web": {"image": "x", "environment": entries}})
+    up("")
+    assert cluster.workloads["shop", "web"]["spec"]["env"] == dict.fromkeys((*names, "SMTP_PASSWORD"), "")
+
+
+def test_an_erased_secret_is_reported_once(up):
+    write({"web": {"image": "x", "command": "serve ${API_KEY}"}})
+    up("API_KEY=1")
+    assert up("", code=5).count("variable API_KEY is unset or empty") == 1
+
+
+@pytest.fixture
+def enter_new_directory(up, git, folder, monkeypatch):
+    """Deploy from a repository without a remote, and return a function that changes the project elsewhere."""
+
+    def enter(*, is_clone):
+        other = folder.parent / "other/shop"
+        other.mkdir(parents=True)
+        git(*(("clone", "-q", ".") if is_clone else ("init", "-q")), str(other))
+        monkeypatch.chdir(other)
+        write({"web": {"image": "x", "command": "new"}})
+        git("add", ".")
+        git("commit", "-qm", "other")
+
+    up("")
+    return enter
+
+
+@pytest.mark.parametrize(("is_clone", "code"), [(True, 0), (False, 5)])
+def test_only_a_checkout_with_the_same_history_may_update_the_project(up, enter_new_directory, is_clone, code):
+    enter_new_directory(is_clone=is_clone)
+    assert ("never from this directory" in up("", "-p", "shop", code=code)) == bool(code)
+
+
+@pytest.mark.parametrize(("namespaces", "code"), [(["shop"], 0), ([], 5)])
+def test_a_bound_ci_credential_identifies_the_project(up, coordinator, enter_new_directory, namespaces, code):
+    enter_new_directory(is_clone=False)
+    caller = rpc_catalog.WHO_AM_I.response(name="shop-ci", namespaces=namespaces, credential_expires_at_ms=2**42)
+    coordinator.answer(rpc_catalog.WHO_AM_I, caller)
+    up("", "-p", "shop", code=code)
 
 
 def test_a_terminal_asks_one_question_in_any_project(up, terminal):
@@ -203,7 +273,7 @@ def test_a_terminal_asks_one_question_in_any_project(up, terminal):
 
 @pytest.mark.parametrize(("option", "value"), [("--keep-secrets", b"1"), ("--update-secrets", b"2")])
 def test_a_secret_is_kept_until_the_user_chooses(up, cluster, option, value):
-    write({"web": {"image": "x", "secrets": ["token"]}}, secrets={"token": {"environment": "PW"}}, **OPT_IN)
+    write({"web": {"image": "x", "secrets": ["token"]}}, secrets={"token": {"environment": "PW"}})
     up("PW=1")
     assert option in up("PW=2", code=5)
     up("PW=2", option)
@@ -241,30 +311,32 @@ def test_unknown_ancestry_raises_nothing(up, git, releases, commit):
     assert "older" not in up("")
 
 
-@pytest.mark.parametrize(("step", "code"), [("report_lost_images", 5), ("create_bound_directories", 0)])
-def test_a_release_that_is_submitted_meanwhile_is_reported(up, releases, monkeypatch, step, code):
-    write({"web": {"image": "x"}}, **(OPT_IN if code else {}))
+@pytest.mark.parametrize("step", ["report_lost_images", "create_bound_directories"])
+def test_a_release_that_is_submitted_meanwhile_is_not_replaced(coordinator, releases, monkeypatch, step):
+    write({"web": {"image": "x"}})
     monkeypatch.setattr(uploads, step, lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci")))
-    assert "release 1 (by ci) was submitted while this command was running" in up("", code=code)
-    assert len(releases) == (1 if code else 2)
+    done = run(coordinator, "compose", "up", "-d")
+    assert "release 1 (by ci) was submitted while this command was running" in done.stderr
+    assert (done.exit_code, len(releases)) == (5, 1)
 
 
 @pytest.mark.parametrize("selection", [[], ["-p", "shop"]])
 def test_down_keeps_the_volumes_of_another_project_with_the_same_name(up, compose, cluster, monkeypatch, selection):
     services = {"db": {"image": "x", "volumes": ["data:/data"]}}
-    write(services, volumes={"data": None}, **OPT_IN)
+    write(services, volumes={"data": None})
     up("")
     Path("../other/shop").mkdir(parents=True)
     monkeypatch.chdir("../other/shop")
     write(services, volumes={"data": None})
-    assert "its volume data would be deleted" in compose("down", "-v", *selection, code=5).stderr
-    compose("down", "-v", "--accept=other-project", *selection)
+    assert "its volume data would be deleted" in compose("down", "-v", "--yes", *selection, code=5).stderr
+    assert "add --yes" in compose("down", "-v", "--accept=other-project", *selection, code=5).stderr
+    compose("down", "-v", "--yes", "--accept=other-project", *selection)
     assert cluster.volume_names() == []
 
 
 @pytest.mark.parametrize(("env", "code"), [("A=1", 5), ("DB_PASSWORD_FILE=/key", 0), ("PGPASSWORD=hunter2", 0)])
 def test_a_password_may_move_but_not_disappear(up, env, code):
-    write({"web": {"image": "x", "env_file": ".env"}}, **OPT_IN)
+    write({"web": {"image": "x", "env_file": ".env"}})
     up("A=1\nDB_PASSWORD=hunter2")
     assert ("--accept password" in up(env, code=code)) == bool(code)
 
@@ -317,6 +389,6 @@ def test_an_upload_that_was_replaced_or_has_expired_is_pushed_again(up, cluster,
     monkeypatch.setattr(project_resources, "push_folder_tree", push)
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
     Path("site").mkdir()
-    write({"web": {"image": "x", "volumes": ["./site:/site:ro"]}}, **OPT_IN)
+    write({"web": {"image": "x", "volumes": ["./site:/site:ro"]}})
     up("")
     assert (digests, list(cluster.workloads)) == ([], [("shop", "web")])

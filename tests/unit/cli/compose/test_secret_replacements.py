@@ -2,8 +2,6 @@
 
 import pytest
 
-from cloudless.cli.compose import terminal_hooks
-from cloudless.cli.options.client_options import Options
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import MethodNotAllowed
 from tests.unit.cli.compose.projects import write
@@ -47,7 +45,7 @@ def test_a_replacement_names_the_new_version(compose, cluster, folder, kind):
     assert f"{kind[:-1]} pw stored" in compose("up", "-d").stderr
     assert "pw" not in compose("up", "-d").stderr
     write_project(folder, kind, "second")
-    assert f"{kind[:-1]} pw replaced (version 2)" in compose("up", "-d").stderr
+    assert f"{kind[:-1]} pw replaced (version 2)" in compose("up", "-d", "--update-secrets").stderr
 
 
 def test_a_user_at_a_terminal_confirms_the_replacement_of_a_secret(compose, cluster, folder, terminal):
@@ -56,7 +54,7 @@ def test_a_user_at_a_terminal_confirms_the_replacement_of_a_secret(compose, clus
     compose("up", "-d")
     write_project(folder, "secrets", "dev")
     assert "Namespace: shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
-    compose("up", "-d", "--yes")
+    compose("up", "-d", stdin="y\n")
     assert cluster.secrets[KEY] == [b"production", b"dev"]
 
 
@@ -65,25 +63,16 @@ def test_a_config_cannot_overwrite_the_project_record(compose, cluster):
     assert "reserved because cloudless stores the project's metadata" in compose("up", "-d", code=2).stderr
 
 
-def test_a_ci_job_replaces_a_secret_only_with_consent(compose, cluster, folder, monkeypatch):
+def test_a_script_replaces_a_secret_only_with_consent(compose, cluster, folder):
     write_project(folder, "secrets", "rotated")
     compose("up", "-d")
-    monkeypatch.setattr(terminal_hooks, "current", lambda: Options(ci_credential="clci1.value"))
     compose("up", "-d")
     write_project(folder, "secrets", "stale")
-    stderr = compose("up", "-d", code=5).stderr
+    stderr = compose("up", "-d", "--yes", code=5).stderr
     assert "`external: true`" in stderr
     assert "add --update-secrets" in stderr
     compose("up", "-d", "--update-secrets")
     assert cluster.secrets[KEY] == [b"rotated", b"stale"]
-
-
-def test_a_script_without_a_ci_credential_replaces_a_secret_with_a_warning(compose, cluster, folder):
-    write_project(folder, "secrets", "first")
-    compose("up", "-d")
-    write_project(folder, "secrets", "second")
-    assert "the local value of secret pw differs" in compose("up", "-d").stderr
-    assert cluster.secrets[KEY] == [b"first", b"second"]
 
 
 def test_keep_secrets_stores_only_new_secrets(compose, cluster, folder):

@@ -98,7 +98,9 @@ def test_a_signal_that_cannot_reach_a_task_is_an_error(compose, deploy):
     assert "but not to task web-0" in compose("kill", "-s", "HUP", code=3).stderr
 
 
-def test_rm_asks_and_removes_only_stopped_services(compose, shop):
+def test_rm_asks_and_removes_only_stopped_services(compose, shop, monkeypatch):
+    assert "add --force" in compose("rm", stdin="y\n", code=5).stderr
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     assert "Remove service job?" in compose("rm", stdin="n\n", code=130).stderr
     assert "no service is stopped" in compose("rm", "-f", "web").stderr
     assert compose("rm", stdin="y\n").stdout.endswith("service/job removed\n")

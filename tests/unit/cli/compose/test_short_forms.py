@@ -127,5 +127,7 @@ def test_a_dry_run_of_down_lists_what_down_removes(cloudless, coordinator):
     preview = cloudless("down -v --dry-run").stdout
     assert not has_written(coordinator)
     assert (
-        preview.replace("would be ", "") == cloudless("down -v").stdout == "service/db removed\nvolume/data removed\n"
+        preview.replace("would be ", "")
+        == cloudless("down -v -y").stdout
+        == "service/db removed\nvolume/data removed\n"
     )

@@ -263,7 +263,7 @@ def test_an_anonymous_volume_that_cannot_be_copied_needs_a_confirmation(
     assert "mount a new named volume at the same path in the Compose file" in done.stderr
     monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
     assert (run(coordinator, *UP, "--take-over", stdin="n\n").exit_code, orders()) == (130, [])
-    assert run(coordinator, *UP, "--take-over", "--yes").exit_code == 0
+    assert run(coordinator, *UP, "--take-over", "--accept=empty-volume").exit_code == 0
 
 
 def test_an_image_volume_of_a_killed_take_over_is_not_used_unasked(coordinator, orders, take_over):
@@ -287,10 +287,10 @@ def test_the_library_does_not_leave_data_in_the_local_docker_behind_without_a_co
     with cloudless.connect(coordinators=coordinator.address, timeout=NEVER_S, on_progress=events.append) as connection:
         with pytest.raises(Conflict, match=r"without the data .* shop_a, shop_b") as raised:
             connection.compose.up()
-        assert "--take-over" in raised.value.hint
+        assert "--take-over" in raised.value.message
         assert not has_written(coordinator)
-        connection.compose.up(assume_yes=True)
-        assert raised.value.message in [event.message for event in events]
+        connection.compose.up(accept=["empty-volume"])
+        assert any("shop_a, shop_b (accepted)" in event.message for event in events)
         connection.compose.up()
     assert (cluster.volume_names(), orders()) == (["a", "b"], [])
 

@@ -32,9 +32,9 @@ def deploy_with_0_3(compose, cluster, key):
 def test_another_name_is_another_volume_and_down_deletes_only_the_current_volume(compose, cluster):
     for name, claim in (("app_prod", "app-prod"), ("app_test", "app-test"), ("app_prod", "app-prod")):
         write_db("db", name)
-        compose(*UP)
+        compose(*UP, "--accept=empty-volume")
         assert cluster.claims("db") == [claim]
-    compose("down", "-v")
+    compose("down", "-v", "-y")
     assert cluster.volume_names() == ["app-test"]
 
 
@@ -51,7 +51,7 @@ def test_a_renamed_key_with_the_same_name_keeps_the_volume(compose, cluster, bef
 def test_a_name_that_resembles_an_earlier_key_is_another_volume(compose, cluster):
     for name in (None, "db"):
         write_db("db", name)
-        compose(*UP)
+        compose(*UP, "--accept=empty-volume")
     assert len(cluster.volume_names()) == 2
 
 
@@ -62,7 +62,7 @@ def test_an_existing_project_keeps_its_volume_and_then_follows_the_name(compose,
     assert note in compose(*UP).stderr
     for key, name, claim in (("db", "app_prod", "db"), ("db", "app_test", "app-test"), ("pgdata", "app_prod", "db")):
         write_db(key, name)
-        compose(*UP)
+        compose(*UP, "--accept=empty-volume")
         assert cluster.claims("db") == [claim]
 
 
@@ -113,7 +113,10 @@ def test_converted_manifests_do_not_replace_a_volume_with_an_empty_claim(compose
     assert (done.exit_code, cluster.volume_names()) == (5, ["db"])
     assert "set `claim: db`" in done.stderr
     corrected = manifests.replace("claim: app-prod", "claim: db")
-    assert run(coordinator, "workload", verb, "-", stdin=corrected).exit_code == 0
+    assert (
+        run(coordinator, "workload", verb, "-", *(["--no-wait"] if verb == "apply" else []), stdin=corrected).exit_code
+        == 0
+    )
 
 
 @pytest.mark.parametrize("deployed_name", [None, "app_prod"])
@@ -124,7 +127,7 @@ def test_converted_manifests_create_the_claim_of_a_new_name(compose, cluster, co
         compose(*UP)
     write_db("db", "app_test")
     manifests = convert_without_cluster(compose, coordinator, cluster)
-    assert run(coordinator, "workload", "apply", "-", stdin=manifests).exit_code == 0
+    assert run(coordinator, "workload", "apply", "-", "--no-wait", stdin=manifests).exit_code == 0
     assert cluster.claims("db") == ["app-test"]
 
 
@@ -144,7 +147,7 @@ def test_a_renamed_key_whose_name_was_never_recorded_is_refused(compose, cluster
     assert "your data may be in the unused volume db" in compose("plan").stderr
     assert "run `cloudless compose up` once with the old entry name" in compose(*UP, code=5).stderr
     compose(*UP, "--update-secrets", code=5)
-    compose(*UP, "--yes")
+    compose(*UP, "--accept=detached-data")
     assert cluster.volume_names() == ["app-db", "db"]
 
 
@@ -155,7 +158,7 @@ def test_a_volume_of_another_project_is_not_silently_replaced_by_an_empty_volume
     placed = {"image": "x", "volumes": ["db:/data"], "deploy": {"placement": {"constraints": ["node.id == n1"]}}}
     write({"db": placed}, volumes={"db": {"name": "common", **options}})
     assert "would not share data with volume blog/common" in compose(*UP, code=5).stderr
-    compose(*UP, "-y")
+    compose(*UP, "--accept=detached-data")
     compose(*UP)
 
 
@@ -197,27 +200,28 @@ def test_a_new_anonymous_mount_is_compared_with_the_deployed_image(compose, clus
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("before", "after", "code"),
+    ("before", "after", "kind"),
     [
-        (["a:/pg/data"], [], 5),
-        (["a:/pg/data"], ["a:/pg"], 5),
-        (["a:/pg"], [], 5),
-        (["a:/pg"], ["b:/pg"], 5),
-        ([], ["a:/pg"], 5),
-        (["a:/pg/data"], ["b:/pg/data"], 0),
-        (["a:/pg"], ["a:/pg", "b:/logs"], 0),
-        (["a:/logs"], [], 0),
+        (["a:/pg/data"], [], "detached-data"),
+        (["a:/pg/data"], ["a:/pg"], "detached-data"),
+        (["a:/pg"], [], "detached-data"),
+        (["a:/pg"], ["b:/pg"], "detached-data"),
+        ([], ["a:/pg"], "detached-data"),
+        (["a:/pg/data"], ["b:/pg/data"], "empty-volume"),
+        (["a:/pg"], ["a:/pg", "b:/logs"], ""),
+        (["a:/logs"], [], "empty-volume"),
     ],
 )
-def test_the_data_of_a_declared_path_is_not_left_behind_silently(compose, cluster, monkeypatch, before, after, code):
+def test_the_data_of_a_declared_path_is_not_left_behind_silently(compose, cluster, monkeypatch, before, after, kind):
     image = {"RepoDigests": ["x@sha256:0"], "Config": {"Volumes": {"/pg/data": {}}}}
     monkeypatch.setattr(docker_cli, "find_image", lambda _: image)
     write({"db": {"image": "x", "volumes": before}}, volumes={"a": None, "b": None})
     compose(*UP)
     cluster.add_volume("db.image-volumes.0")
     write({"db": {"image": "x", "volumes": after}}, volumes={"a": None, "b": None})
-    assert ("db would start without the existing data at /pg/data" in compose(*UP, code=code).stderr) == bool(code)
-    compose(*UP, "--yes")
+    stderr = compose(*UP, code=5 if kind else 0).stderr
+    assert ("db would start without the existing data at /pg/data" in stderr) == (kind == "detached-data")
+    compose(*UP, *(["--accept=empty-volume", f"--accept={kind}"] if kind else []))
 
 
 def test_declared_paths_come_from_the_tasks_if_this_machine_lacks_the_image(compose, cluster, coordinator):
@@ -245,11 +249,11 @@ def test_down_deletes_the_volumes_that_the_project_has_mounted_and_no_others(com
         cluster.add_volume(name)
     if is_down:
         compose(*selection, "down")
-    message = compose(*selection, "down", "-v").stderr
+    message = compose(*selection, "down", "-v", "-y").stderr
     assert cluster.volume_names() == ["imported", "pg.data.0", "unused"]
     assert "`cloudless volume undelete shop/data`" in message
     cluster.add_volume("data")
-    compose(*selection, "down", "-v")
+    compose(*selection, "down", "-v", "-y")
     assert "data" in cluster.volume_names()
 
 
@@ -257,14 +261,14 @@ def test_purge_is_permanent_and_requires_volumes(compose, coordinator):
     write_db("db")
     compose(*UP)
     compose("down", "--purge", code=2)
-    assert "deleted permanently" in compose("down", "-v", "--purge").stderr
+    assert "deleted permanently" in compose("down", "-v", "-y", "--purge").stderr
     assert [request.purge for request in asked(coordinator, rpc_catalog.DELETE_VOLUME)] == [True]
 
 
 def test_down_works_when_the_store_is_full(compose, cluster, coordinator):
     deploy_with_0_3(compose, cluster, "db")
     coordinator.answer(rpc_catalog.SET_CONFIG, NoSpace("the store is full"))
-    compose("down", "-v")
+    compose("down", "-v", "-y")
     assert (cluster.workloads, cluster.volumes) == ({}, {})
 
 
@@ -288,7 +292,7 @@ def test_renewal_stops_the_named_service_and_deletes_only_its_anonymous_volumes(
     compose(*UP)
     cluster.add_volume("web.image-volumes.0")
     before = cluster.volume_names()
-    assert "cloudless volume undelete shop/web.image-volumes.0" in compose(*UP, "-V", "web").stderr
+    assert "cloudless volume undelete shop/web.image-volumes.0" in compose(*UP, "-V", "-y", "web").stderr
     deletions = asked(coordinator, rpc_catalog.DELETE_VOLUME)
     assert sorted(request.name for request in deletions) == [name for name in before if name.startswith("web.")]
     stop = next(request for request in asked(coordinator, rpc_catalog.APPLY_WORKLOAD) if not request.dry_run)
@@ -315,7 +319,7 @@ def test_an_interrupted_renewal_names_the_stopped_service_and_the_remaining_volu
     cluster.add_volume("db.image-volumes.0")
     delete_volume = anonymous_volumes.delete_volume
     monkeypatch.setattr(anonymous_volumes, "delete_volume", delete_first)
-    done = run(coordinator, "compose", *UP, "-V")
+    done = run(coordinator, "compose", *UP, "-V", "-y")
     assert done.exit_code != 0
     assert cluster.volume_names() == ["db.image-volumes.0"]
     for part in ("volume undelete shop/db.cache", "db may still be stopped", "db.image-volumes.0 may still contain"):
@@ -329,7 +333,7 @@ def test_renewal_deletes_nothing_while_the_node_is_offline(compose, cluster, coo
     coordinator.answer(rpc_catalog.LIST_TASKS, rpc_catalog.LIST_TASKS.response(tasks=tasks))
     node = {"id": "n1", "phase": "OFFLINE", "info": {"executors": ["docker"]}}
     coordinator.answer(rpc_catalog.LIST_NODES, rpc_catalog.LIST_NODES.response(nodes=[node]))
-    message = run(coordinator, "compose", *UP, "-V", "--wait-timeout", "0.1").stderr
+    message = run(coordinator, "compose", *UP, "-V", "-y", "--wait-timeout", "0.1").stderr
     assert "stopping db (node n1 is offline)" in message
     assert not asked(coordinator, rpc_catalog.DELETE_VOLUME)
 
@@ -338,7 +342,7 @@ def test_renewal_continues_if_a_concurrent_command_has_deleted_the_volume(compos
     write({"db": {"image": "x", "volumes": ["/cache"]}})
     compose(*UP)
     coordinator.answer(rpc_catalog.DELETE_VOLUME, NotFound("there is no such volume"))
-    compose(*UP, "-V")
+    compose(*UP, "-V", "-y")
     assert [request.name for request in asked(coordinator, rpc_catalog.UPDATE_ROLLOUT)] == ["db"]
 
 

@@ -10,7 +10,7 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.errors import AgentUnreachable, Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.compose.conftest import cluster, coordinator, folder  # noqa: F401
-from tests.unit.cli.compose.projects import has_written, specs, write
+from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
 from tests.unit.cli.compose.releases_fixtures import HISTORY, answer_rollback, list_committed
 from tests.unit.cli.conftest import _disable_attempt_timeout, attempts_time_out  # noqa: F401
 from tests.waiting import NEVER_S
@@ -96,24 +96,24 @@ def test_a_plan_lists_the_console_edits_that_would_be_overwritten(compose, fake)
     assert compose.plan().changes[0].overwritten_edits == ("image",)
 
 
-def test_a_secret_is_replaced_only_with_assume_yes(compose, fake):
+def test_a_secret_is_replaced_only_if_that_is_accepted(compose, fake):
     write({"web": {"image": "x", "secrets": ["key"]}}, secrets={"key": {"environment": "KEY"}})
     compose.up(variables={"KEY": "production"})
     with pytest.raises(Conflict, match="secret key differs") as caught:
-        compose.up(variables={"KEY": "development"})
-    assert "assume_yes=True" in caught.value.hint
+        compose.up(variables={"KEY": "development"}, assume_yes=True)
+    assert "accept=['secret']" in caught.value.hint
     assert fake[1].secrets["shop", "key"] == [b"production"]
-    compose.up(variables={"KEY": "development"}, assume_yes=True)
+    compose.up(variables={"KEY": "development"}, accept=["secret"])
     assert fake[1].secrets["shop", "key"] == [b"production", b"development"]
 
 
-def test_a_service_starts_without_its_data_only_with_assume_yes(compose, fake, messages):
+def test_a_service_starts_without_its_data_only_if_that_is_accepted(compose, fake, messages):
     fake[1].add_volume("old")
     write({"db": DB}, volumes={"data": {"name": "custom"}})
     with pytest.raises(Conflict, match="volume custom would start empty") as caught:
         compose.up()
-    assert ("assume_yes=True" in caught.value.hint, has_written(fake[0])) == (True, False)
-    compose.up(assume_yes=True)
+    assert ("detached-data" in caught.value.hint, has_written(fake[0])) == (True, False)
+    compose.up(accept=["detached-data"])
     assert any(message.startswith("volume custom would start empty") for message in messages)
 
 
@@ -195,13 +195,14 @@ def test_history_returns_the_releases_newest_first(fake, compose):
     ]
 
 
-def test_a_rollback_to_a_different_volume_requires_assume_yes(fake, compose):
+def test_a_rollback_to_a_different_volume_must_be_accepted(fake, compose):
     changes = [{"service": "db", "action": "changed"}]
+    hold(fake[0], service("db"))
     answer_rollback(fake[0], changes=changes, volume_changes=["service db would use volume old"])
     with pytest.raises(Conflict, match="would use volume old"):
-        compose.rollback("shop")
+        compose.rollback("shop", assume_yes=True)
     assert not list_committed(fake[0])
-    result = compose.rollback("shop", assume_yes=True)
+    result = compose.rollback("shop", accept=["empty-volume"])
     assert (result.restored, result.release, result.changes) == (1, 3, {"db": "changed"})
 
 

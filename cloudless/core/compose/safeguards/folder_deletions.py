@@ -1,0 +1,51 @@
+"""Detect a checkout that lacks files of a writable folder, such as the uploads that visitors have made."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from cloudless.core.artifacts.file_index import Index
+from cloudless.core.compose.safeguards.facts import SafeguardFacts
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.identity.identity_uri import IdentityKind
+from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.volumes.folder_safeguards import find_replaced_assets
+
+_LISTED_MAX = 5
+
+
+def list_irreplaceable(
+    paths: Sequence[str], deployed: Index, new: Index, *, tracked: Collection[str], uploader: str
+) -> list[str]:
+    """Return the deleted `paths` that are neither `tracked` by Git nor build output.
+
+    `uploader` has pushed the `deployed` version. Whatever a CI job uploads comes from its checkout or its build.
+    """
+    if uploader.startswith(f"{IdentityKind.CI.value}/"):
+        return []
+    assets = find_replaced_assets(deployed, new)
+    return [path for path in paths if path not in tracked and path not in assets]
+
+
+def find_deleted_files(facts: SafeguardFacts) -> Iterator[Risk]:
+    for deletion in facts.checkout.folder_deletions:
+        if deletion.error:
+            yield Risk(
+                RiskKind.DELETED_FILES,
+                f"cannot determine which files the new version of {deletion.directory} would delete from its volume: "
+                f"{deletion.error}",
+                "run the command again when the cluster can read the deployed version",
+            )
+        elif deletion.irreplaceable:
+            yield Risk(
+                RiskKind.DELETED_FILES,
+                f"{summarize_paths(deletion.irreplaceable)} would be deleted from the volume of {deletion.directory}, "
+                "because your copy of the directory lacks them, and they are not in Git",
+                "to keep them, copy them into that directory with `cloudless compose cp`",
+                ((facts.observed.namespace, deletion.volume),),
+            )
+
+
+def summarize_paths(paths: Sequence[str]) -> str:
+    more = f" and {len(paths) - _LISTED_MAX} more" if len(paths) > _LISTED_MAX else ""
+    return escape_controls(", ".join(paths[:_LISTED_MAX])) + more

@@ -1,0 +1,49 @@
+"""A deployment deletes a file from a writable folder unasked only if Git or a build can produce it again."""
+
+from pathlib import PurePosixPath
+
+import pytest
+
+from cloudless.core.artifacts.file_index import Entry, EntryKind
+from cloudless.core.compose.safeguards.folder_deletions import list_irreplaceable
+from cloudless.core.volumes.folder_safeguards import predict_deletions
+
+PHOTOS = [f"uploads/{number}.jpg" for number in range(1000)]
+
+
+def build_index(paths):
+    directories = sorted({".", *(str(parent) for path in paths for parent in PurePosixPath(path).parents)})
+    files = (Entry(path=path, kind=EntryKind.FILE, sha256="0" * 64) for path in paths)
+    return (*(Entry(path=path, kind=EntryKind.DIRECTORY) for path in directories), *files)
+
+
+def predict(before, after, tracked=(), uploader="person/ada"):
+    deployed, new = build_index(before), build_index(after)
+    deleted = predict_deletions(deployed, new, lambda path: False)
+    return deleted, list_irreplaceable(deleted, deployed, new, tracked=tracked, uploader=uploader)
+
+
+@pytest.mark.parametrize(("count", "kept"), [(1000, 500), (4, 0), (1000, 999)])
+def test_the_uploads_that_a_stale_checkout_lacks_are_irreplaceable(count, kept):
+    local = [*PHOTOS[:kept], "uploads/test.jpg", "app.new.js"]
+    _, irreplaceable = predict([*PHOTOS[:count], "app.old.js"], local)
+    assert irreplaceable == PHOTOS[kept:count]
+
+
+def test_a_tracked_file_is_replaceable():
+    assert predict(["a.php", "b.php", "c.jpg"], ["a.php"], tracked={"b.php"}) == (["b.php", "c.jpg"], ["c.jpg"])
+
+
+def test_whatever_a_ci_job_has_uploaded_is_replaceable():
+    assert predict(["index.html", "logo.1.png"], ["index.html"], uploader="ci/shop") == (["logo.1.png"], [])
+
+
+@pytest.mark.parametrize("pattern", ["assets/{name}.{build}.js", "static/{build}/{name}.css"])
+def test_all_rebuilt_assets_are_deleted_without_a_question(pattern):
+    old, new = ([pattern.format(name=name, build=build) for name in "abcdefgh"] for build in ("f00", "ba7"))
+    assert predict(old, new) == (old, [])
+
+
+def test_a_script_without_a_replacement_is_irreplaceable():
+    before = ["plugins/shop/cart.js", "plugins/index.php", "theme/old.js"]
+    assert predict(before, ["plugins/index.php", "theme/new.js"])[1] == ["plugins/shop/cart.js"]
