@@ -30,7 +30,8 @@ Calls with the role `anyone` do not require a certificate. A revoked identity ca
 restricted to namespaces and request a task from another namespace by its ID, you get a "not found" error.
 
 A [CI credential](../guides/ci.md) has the same access as a viewer or an operator who is restricted to namespaces,
-except that it cannot call `Renew` or `Reenrol`.
+except that it cannot call `Renew`, `Reenrol`, `DeleteVolumeBackups` or `DisableVolumeBackups`, or
+[destroy data](releases.md#ci-credentials) through other calls.
 """
 
 

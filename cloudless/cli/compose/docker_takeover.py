@@ -25,7 +25,7 @@ from cloudless.client.compose.hand_back.volume_replacement import VolumeReplacem
 from cloudless.client.compose.local_docker import docker_project
 from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.compose.safeguards.docker_writers import list_shared_mounts
-from cloudless.client.compose.service_lifecycle import delete_volume, delete_workload, wait_until_removed
+from cloudless.client.compose.service_lifecycle import delete_workload, discard_import, wait_until_removed
 from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
 from cloudless.client.compose.takeover.hostnames import collect_hostnames
 from cloudless.client.compose.takeover.image_preload import preload_images
@@ -229,7 +229,7 @@ class Takeover:
             if name not in {*self.existing_volumes, *self.replaced_volumes} and (
                 name in copies or any(mounts_volume(workload, name) for workload in created)
             ):
-                delete_volume(client, volume, purge=True)
+                discard_import(client, volume)
 
     def _finish_without_rollback(self, serving: list[str], stopped: list[Container]) -> None:
         self._finalize()

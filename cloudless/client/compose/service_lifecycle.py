@@ -31,7 +31,7 @@ from cloudless.core.compose.plan.manifests import Manifest, as_started, as_stopp
 from cloudless.core.compose.plan.project_workloads import AnyWorkload, get_service_name, has_pending_start, is_stopped
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.durations import format_age
-from cloudless.errors import Conflict, NotFound
+from cloudless.errors import Conflict, Denied, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING
@@ -143,6 +143,14 @@ def delete_volume(client: Client, volume: PersistentVolume, *, purge: bool = Fal
     """
     request = DeleteVolumeRequest(namespace=volume.namespace, name=volume.name, id=volume.id, purge=purge)
     return describe_deletion(volume, client.call(DELETE_VOLUME, request))
+
+
+def discard_import(client: Client, volume: PersistentVolume) -> None:
+    """Delete a volume that a failed takeover has imported. A CI credential can only move it to the trash."""
+    try:
+        delete_volume(client, volume, purge=True)
+    except Denied:
+        delete_volume(client, volume)
 
 
 def wait_until_removed(client: Client, workloads: Sequence[AnyWorkload], timeout_s: float) -> None:

@@ -15,18 +15,20 @@ import hashlib
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message
 from loguru import logger
 
-from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.identity.caller import current_actor, require_allowed
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import attach_trace_context
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease, select_event_lease
 from cloudless.coordinator.state.group_commit import Committed, Committer, PreconditionFailed, with_request
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.core import keys
+from cloudless.core.identity.ci_data_guard import authorize_write
 from cloudless.core.model import AutopilotRecord, EventRecord, RequestRecord, SchedulerRecord, Severity
 from cloudless.core.name_patterns import REQUEST_ID_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
@@ -283,8 +285,11 @@ class StateAccess:
             return WriteResult(answer, committed.revision)
 
     def _guard(self, decision: WriteDecision) -> WriteDecision:
+        if decision.change is None:
+            return decision
         machine = self.replica.machine
-        return replace(decision, change=decision.change and guard_write(machine, decision.change, machine.mod_revision))
+        require_allowed(partial(authorize_write, machine, decision.change))
+        return replace(decision, change=guard_write(machine, decision.change, machine.mod_revision))
 
     async def _commit(self, change: Change, request: RequestRecord, expires_at_s: float) -> Committed:
         lease_id = await self._get_lease(self._leases.requests, expires_at_s)

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cloudless.core.identity.access_model import CallScope, Rule
-from cloudless.core.identity.access_rules import find_rule
+from cloudless.core.identity.access_rules import PACKAGE, find_rule
 from cloudless.core.identity.identity_uri import Identity, IdentityKind, kind_of
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.reason_codes import ReasonCode
@@ -84,6 +84,11 @@ BOOTSTRAP_PERIOD_MS = 3_600_000
 INITIAL_ENROLLMENT_MS = 60_000
 """Initial members that start together all write their identity records within this time of the first record."""
 CI_ROLES = (Role.VIEWER, Role.OPERATOR)
+_DENIED_TO_CI = {
+    f"{PACKAGE}VolumeBackupService/DeleteVolumeBackups": "delete backups",
+    f"{PACKAGE}VolumeBackupService/DisableVolumeBackups": "disable backups",
+}
+"""`ci_data_guard` has the rules that depend on the request."""
 _RANK = {Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
 
 
@@ -260,7 +265,13 @@ def _check_user_role(caller: Caller, method: str, rule: Rule) -> Allowed | Forbi
             f"{rule.people.value.lower()} role",
             "sign in as a user with that role" if caller.is_ci else "ask an admin for a token with the required role",
         )
+    if caller.is_ci and method in _DENIED_TO_CI:
+        return forbid_ci(caller, _DENIED_TO_CI[method])
     return Allowed()
+
+
+def forbid_ci(caller: Caller, action: str) -> Forbidden:
+    return Forbidden(f"CI credential {caller.name} cannot {action}", "do this as a user with the operator role")
 
 
 def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFacts) -> Allowed | Forbidden:

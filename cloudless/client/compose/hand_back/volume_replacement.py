@@ -13,7 +13,7 @@ from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.archives import Archives
 from cloudless.client.compose.hand_back.stored_record import RecordStore
-from cloudless.client.compose.service_lifecycle import delete_volume
+from cloudless.client.compose.service_lifecycle import discard_import
 from cloudless.client.operations.volumes.volume_lifecycle import adopt_volume, release_volume
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.hand_back.record import HandBackRecord
@@ -77,7 +77,7 @@ class VolumeReplacement:
             if imported is None or imported.id != volume_id:
                 adopt_volume(client, namespace, name, volume_id=volume_id)
                 if deletes_imports and imported is not None and imported.id:
-                    delete_volume(client, imported, purge=True)
+                    discard_import(client, imported)
 
     def _end_hand_back(self) -> None:
         self.store.delete()

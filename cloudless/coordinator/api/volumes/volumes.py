@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from cloudless.coordinator.api.backups.volumes.volume_ages import add_backup_times
@@ -18,7 +19,8 @@ from cloudless.coordinator.api.state_access import (
     with_puts,
 )
 from cloudless.coordinator.api.volumes.volume_sizes import Measurer, measure_sizes
-from cloudless.coordinator.identity.caller import may_see
+from cloudless.coordinator.identity.caller import may_see, require_allowed
+from cloudless.core.identity.ci_data_guard import authorize_deletion
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.volumes.move_requests import (
     VolumeMovePlan,
@@ -207,6 +209,7 @@ class VolumeHandlers:
             deletion = lifecycle_operations.delete(
                 view, namespace, name, now_ms, request.node_id, request.id, purge=request.purge
             )
+            require_allowed(partial(authorize_deletion, view, namespace, name, deletion))
             event = self._access.event("VolumeDeleted", f"volume/{namespace}/{name}", deletion.change.reason)
             answer: dict[str, Any] = {"node_ids": list(deletion.node_ids)}
             if deletion.undoable:  # a 0.3 coordinator that replays the response does not support this key
