@@ -1,7 +1,8 @@
 """Redact credentials in manifests and configuration files. Users with the viewer role see the redacted versions.
 
 These rules extend `core.redaction`. They redact more than would be acceptable in a log, because a manifest consists of
-settings. A value is redacted if its name suggests a credential. A variable is also redacted if its value looks random.
+settings. A value is redacted if its name suggests a credential. An annotation or header is also redacted if its value
+looks random.
 """
 
 from __future__ import annotations
@@ -43,8 +44,8 @@ _USER_OPTION = re.compile(r"""(?P<head>(?<!\S)(?:-u|--user)[ =]["']?[^\s:"']++:)
 """Matches `curl -u user:password`, but not `--user 1000:1000`."""
 
 
-def redact_variable(name: str, value: str) -> str:
-    """Return the value of an environment variable, annotation or header with credentials redacted."""
+def redact_setting(name: str, value: str) -> str:
+    """Return the value of an annotation or header with credentials redacted."""
     if _is_credential(name, value):
         return REDACTED
     redacted = _redact_settings(redact_mapping({name: value})[name])

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cloudless.core.manifest.redaction.credential_redaction import redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_setting
 from cloudless.core.model import Route, TaskDesired, WorkloadSpec
 from cloudless.core.redaction import REDACTED
 from cloudless.core.text.field_reader import to_camel
@@ -57,7 +57,7 @@ def restore_headers(spec: WorkloadSpec, existing: WorkloadSpec | None) -> Worklo
 
 def _redact(headers: Mapping[str, str]) -> dict[str, str]:
     public = {name: value for name, value in headers.items() if name.lower().startswith("access-control-")}
-    return {name: redact_variable(name, value) for name, value in sorted(headers.items())} | public
+    return {name: redact_setting(name, value) for name, value in sorted(headers.items())} | public
 
 
 def _restore(route: Route, index: int, field: str, stored: tuple[Route, ...]) -> dict[str, str]:

@@ -1,8 +1,8 @@
 """Redact passwords in workload specifications, and restore them when a redacted manifest is applied again.
 
-Users with read-only access must not see passwords. Passwords can appear in `env`, commands, arguments, probes, files,
-labels and annotations. `credential_redaction` defines the rules. When a manifest with redacted values is applied, each
-redacted value is replaced by the stored value.
+Users with read-only access must not see passwords. Any variable can be one, so only their names remain. In commands,
+arguments, probes, files, labels and annotations, `credential_redaction` detects the passwords. When a manifest with
+redacted values is applied, each redacted value is replaced by the stored value.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import TypeVar, cast
 
-from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_setting
 from cloudless.core.manifest.redaction.header_redaction import (
     UNMATCHED_PLACEHOLDER_MESSAGE,
     redact_headers,
@@ -82,8 +82,8 @@ def restore_redacted_values(spec: WorkloadSpec, existing: WorkloadSpec | None) -
     if not marked and not marked_strings:
         return spec
     stored = existing.env if existing is not None else {}
-    redacted = redact_values(stored)
-    unmatched = [f"env.{name}" for name in marked if redacted.get(name, stored.get(name)) != spec.env[name]]
+    redacted = _redact_env(stored)
+    unmatched = [f"env.{name}" for name in marked if spec.env[name] not in (redacted.get(name), stored.get(name))]
     stored_strings = dict(_list_strings(existing)) if existing is not None else {}
     restored = {
         path: _restore_strings(path, strings, stored_strings.get(path, ())) for path, strings in marked_strings.items()
@@ -101,7 +101,7 @@ def redact_spec(spec: S) -> S:
     """Return `spec` with passwords redacted, or the same object if it contains no passwords."""
     if isinstance(spec, WorkloadSpec):
         spec = redact_headers(spec)
-    env = redact_values(spec.env)
+    env = _redact_env(spec.env)
     changed = {
         path: redacted for path, strings in _list_strings(spec) if (redacted := _redact_field(path, strings)) != strings
     }
@@ -110,14 +110,23 @@ def redact_spec(spec: S) -> S:
     return _with_strings(spec, changed) if changed else spec
 
 
-def redact_values(env: Mapping[str, str]) -> dict[str, str]:
-    """Return environment variables or annotations with passwords redacted."""
-    return {name: _redact_value(name, value) for name, value in env.items()}
+def redact_values(annotations: Mapping[str, str]) -> dict[str, str]:
+    """Return annotations with passwords redacted."""
+    return {name: _redact_annotation(name, value) for name, value in annotations.items()}
 
 
 @lru_cache(maxsize=8_192)  # list requests redact the same values repeatedly
-def _redact_value(name: str, value: str) -> str:
-    return redact_variable(name, value)
+def _redact_annotation(name: str, value: str) -> str:
+    return redact_setting(name, value)
+
+
+def _redact_env(env: Mapping[str, str]) -> dict[str, str]:
+    return {name: _redact_variable(value) for name, value in env.items()}
+
+
+def _redact_variable(value: str) -> str:
+    """An empty value stays empty. A plan would otherwise report that an unset variable erases a value."""
+    return value and REDACTED
 
 
 # --- Commands, arguments, probes and files ---
@@ -185,7 +194,7 @@ def _with_step_strings(step: PreDeployStep, path: str, replacements: Mapping[str
 
 def _redact_field(path: str, strings: Strings) -> Strings:
     variable = path.partition("].env.")[2] if path.startswith("preDeploy[") else ""
-    return (_redact_value(variable, strings[0]),) if variable else _redact_strings(strings)
+    return (_redact_variable(strings[0]),) if variable else _redact_strings(strings)
 
 
 @lru_cache(maxsize=8_192)

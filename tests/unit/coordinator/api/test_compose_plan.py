@@ -535,6 +535,20 @@ async def test_a_viewer_cannot_test_a_guess_of_a_password_variable(coordinator):
     assert await guess("wrong-value") == await guess("right-value")
 
 
+async def test_a_viewer_gets_no_value_and_no_false_change_or_risk(coordinator):
+    variables = "[LDAP_BIND, 'DATABASE_URL=postgres://app:$PW@db/app', 'OPTIONS=-v $UNSET', 'OPTIONAL=$UNSET']"
+    text = f"services: {{web: {{image: x, environment: {variables}}}}}"
+    await coordinator.deploy(text, variables={"LDAP_BIND": "Winter-2026", "PW": "tiger"})
+
+    async def guess(value):
+        variables = {"LDAP_BIND": value, "PW": "tiger"}
+        response = await coordinator.plan(text, variables=variables, caller=Caller("ann", Role.VIEWER))
+        assert (list_actions(response), list(response.risks)) == ([("web", "unchanged", "")], [])
+        return str(response).replace(value, "GUESS")
+
+    assert await guess("Summer-2027") == await guess("Winter-2026")
+
+
 async def test_shared_volumes_cause_one_warning(coordinator):
     services = "".join(f"  s{n}: {{image: x, restart: always, volumes: ['a:/a', 'b:/b', 'c:/c']}}\n" for n in range(8))
     (warning,) = (await coordinator.plan(f"services:\n{services}volumes: {{a: , b: , c: }}")).warnings

@@ -41,7 +41,7 @@ AUTHORITY = AuthorityRecord(
 async def put_task(served, task_id, namespace, workload="web"):
     desired = TaskDesired(
         id=task_id, namespace=namespace, workload=workload, workload_uid="u", task_generation=1, slot=0, node_id="n1",
-        spec=replace(build_task_template(command=("run",)), env={"DB_PASSWORD": "tiger"}),
+        spec=replace(build_task_template(command=("run",)), env={"DB_PASSWORD": "tiger", "LDAP_BIND": "tiger"}),
     )  # fmt: skip
     return await served.put(keys.task_desired(task_id), desired)
 
@@ -118,7 +118,7 @@ async def test_viewers_see_no_passwords_wherever_an_env_is_returned():
     paths += ["/v1/workloads?namespace=team-a", "/v1/tasks?namespace=team-a", "/v1/tasks/t1"]
     async with serving(door) as served:
         for mode in ("slow", "fast"):  # so that there is an earlier revision
-            env = {"DB_PASSWORD": "tiger", "MODE": mode}
+            env = {"DB_PASSWORD": "tiger", "LDAP_BIND": "tiger", "MODE": mode}
             assert (await served.ask("PUT", "/v1/workloads", data=manifest(env=env)))[0] == 200
         await put_task(served, "t1", "team-a")
         for caller, shows in ((OPERATOR, True), (VIEWER, False), (OPERATOR, True)):
@@ -174,6 +174,7 @@ async def test_a_watch_sends_access_records_only_to_admins_and_no_passwords_to_v
     [
         lambda password: {"env": {"DB_PASSWORD": password}},
         lambda password: {"env": {"SMTP": f"smtp://me@example.com:{password}@mail:587"}, "replicas": 2},
+        lambda password: {"env": {"LDAP_BIND": password}},
         lambda password: {"args": ["--password", password]},
         lambda password: {"files": [{"path": "app.conf", "content": f"password: {password}"}]},
     ],

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_file, redact_variable
+from cloudless.core.manifest.redaction.credential_redaction import redact_command, redact_file, redact_setting
 from cloudless.core.redaction import REDACTED
 from tests.cpu_time import assert_linear
 
@@ -49,27 +49,27 @@ ORDINARY = {
 @pytest.mark.parametrize("value", BY_FORMAT)
 def test_a_credential_is_recognised_by_its_format_everywhere(value):
     shown = BY_FORMAT[value]
-    assert redact_variable("SETTING", value) == shown
-    assert redact_variable("SETTING", shown) == shown
+    assert redact_setting("SETTING", value) == shown
+    assert redact_setting("SETTING", shown) == shown
     assert redact_command(["run", value]) == ("run", shown)
     assert redact_file(f"a: 1\nsetting {value}\n".encode()) == f"a: 1\nsetting {shown}\n".encode()
 
 
 @pytest.mark.parametrize("name", CREDENTIAL_NAMES)
 def test_a_credential_is_recognised_by_its_name_everywhere(name):
-    assert redact_variable(name, "tiger") == REDACTED
+    assert redact_setting(name, "tiger") == REDACTED
     assert redact_command([f"--{name}", "tiger", f"--{name}=tiger"]) == (f"--{name}", REDACTED, f"--{name}={REDACTED}")
     assert redact_file(f'{name}="ti ger"\nMODE=fast\n'.encode()) == f"{name}={REDACTED}\nMODE=fast\n".encode()
 
 
 @pytest.mark.parametrize("value", ["x9Kq2LmZ7vBn", "https://ping.example.com/0a1b2c3d-aaaa-bbbb-cccc-0a1b2c3d4e5f"])
-def test_a_variable_that_looks_random_is_hidden_under_any_name(value):
-    assert redact_variable("SETTING", value) == REDACTED
+def test_a_setting_that_looks_random_is_hidden_under_any_name(value):
+    assert redact_setting("SETTING", value) == REDACTED
 
 
 @pytest.mark.parametrize("name", ORDINARY)
-def test_an_ordinary_variable_is_shown(name):
-    assert redact_variable(name, ORDINARY[name]) == ORDINARY[name]
+def test_an_ordinary_setting_is_shown(name):
+    assert redact_setting(name, ORDINARY[name]) == ORDINARY[name]
 
 
 def test_a_login_in_a_user_option_is_hidden_but_a_user_id_is_not():
@@ -86,7 +86,7 @@ def test_a_file_that_is_not_utf_8_is_redacted_too():
 @pytest.mark.parametrize("unit", ["a:", "=a:", "a://b:", ",a:b", "key=", "key=/a", "-u a", "a", "A1", "$1$", "SG."])
 def test_redaction_takes_linear_time(unit):
     assert_linear(
-        lambda value: redact_variable("SETTING", value), lambda size: "(@ " + unit * (size // len(unit)), 200_000
+        lambda value: redact_setting("SETTING", value), lambda size: "(@ " + unit * (size // len(unit)), 200_000
     )
 
 
@@ -96,4 +96,4 @@ def test_the_password_of_a_mongodb_client_is_hidden():
 
 
 def test_the_secret_id_of_vault_is_hidden():
-    assert redact_variable("VAULT_SECRET_ID", "6a174c20-f6de-a53c-74d2-6018fcceff64") == REDACTED
+    assert redact_setting("VAULT_SECRET_ID", "6a174c20-f6de-a53c-74d2-6018fcceff64") == REDACTED

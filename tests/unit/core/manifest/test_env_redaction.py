@@ -1,4 +1,4 @@
-"""Passwords in `env` are redacted for viewers, and applying a redacted manifest preserves them."""
+"""The values in `env` are redacted for viewers, and applying a redacted manifest preserves them."""
 
 from dataclasses import replace
 
@@ -8,6 +8,7 @@ from cloudless.core.manifest import redact_record, restore_annotations, restore_
 from cloudless.core.model import (
     ConfigFile,
     EventRecord,
+    PreDeployStep,
     Probe,
     ProbeKind,
     RevisionRecord,
@@ -19,8 +20,9 @@ from cloudless.core.redaction import REDACTED
 from cloudless.errors import InvalidSpec
 from tests.harness.builders import build_task_template
 
-ENV = {"DB_PASSWORD": "tiger", "URL": "http://u:tiger@db/", "MODE": "fast"}
-SHOWN = {"DB_PASSWORD": REDACTED, "URL": f"http://u:{REDACTED}@db/", "MODE": "fast"}
+ENV = {"URL": "http://u:tiger@db/", "SMTP_LOGIN": "me:correcthorse", "LDAP_BIND": "Winter-2026", "MODE": "fast"}
+ENV |= {"EMPTY": ""}
+SHOWN = dict.fromkeys(ENV, REDACTED) | {"EMPTY": ""}
 SPEC = WorkloadSpec(command=("run",), env=ENV)
 
 
@@ -37,8 +39,15 @@ SPEC = WorkloadSpec(command=("run",), env=ENV)
 )  # fmt: skip
 def test_every_record_with_an_env_is_shown_without_secrets(record):
     assert redact_record(record).spec.env == SHOWN
-    harmless = replace(record, spec=replace(record.spec, env={"MODE": "fast"}))
+    harmless = replace(record, spec=replace(record.spec, env={"EMPTY": ""}))
     assert redact_record(harmless) is harmless
+
+
+def test_the_variables_of_a_pre_deploy_step_are_hidden_and_restored():
+    spec = replace(SPEC, pre_deploy=(PreDeployStep(env=ENV),))
+    shown = redact_record(WorkloadRecord(namespace="a", name="web", uid="u", spec=spec)).spec
+    assert shown.pre_deploy[0].env == SHOWN
+    assert restore_redacted_values(shown, spec) == spec
 
 
 def test_annotations_are_shown_without_secrets_and_mean_what_is_stored():
@@ -64,7 +73,9 @@ def test_what_was_shown_means_what_is_stored():
     assert restore_redacted_values(odd, odd) == odd, "somebody wrote that word himself"
 
 
-@pytest.mark.parametrize("env", [{"OTHER_PASSWORD": REDACTED}, {"URL": f"http://x:{REDACTED}@db/"}, {"MODE": REDACTED}])
+@pytest.mark.parametrize(
+    "env", [{"OTHER_PASSWORD": REDACTED}, {"URL": f"http://x:{REDACTED}@db/"}, {"EMPTY": REDACTED}]
+)
 def test_a_redacted_variable_without_a_stored_value_is_rejected(env):
     for held in (SPEC, None):
         with pytest.raises(InvalidSpec) as caught:
