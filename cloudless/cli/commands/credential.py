@@ -7,6 +7,7 @@ import time
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
@@ -73,6 +74,7 @@ def credential() -> None:
     help="Enrollment address at which runners reach a coordinator. Can be repeated. Default: port 8070 on each "
     "coordinator's host.",
 )
+@share_data_option
 @no_names
 def create(
     name: str,
@@ -83,10 +85,12 @@ def create(
     ttl: int,
     addresses: tuple[str, ...],
     join_addresses: tuple[str, ...],
+    share_data: bool,
 ) -> None:
     """Create and print a CI credential. It cannot be shown again, because the cluster never receives its secret.
 
-    Store the printed line in your CI system as the secret variable CLOUDLESS_CREDENTIAL.
+    Store the printed line in your CI system as the secret variable CLOUDLESS_CREDENTIAL. The credential cannot delete
+    or disable backups, or purge volumes.
     """
     from cloudless.cli.options.addresses import parse_api_addresses, parse_join_addresses
     from cloudless.cli.output.formats import show_plain
@@ -108,6 +112,7 @@ def create(
     if not coordinators and not join_addresses and (context := options.find_context()) is not None:
         join_addresses = context.join_addresses
     with options.client() as client:
+        confirm_cloned_data(client, role, () if previews else namespaces, share_data=share_data)
         coordinators = coordinators or choose_runner_addresses(client, options.coordinators)
         created = create_credential(
             client,

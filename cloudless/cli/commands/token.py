@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
+from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
@@ -67,6 +68,7 @@ def token() -> None:
     help="Restrict a viewer or operator to this namespace.",
 )
 @click.option("--description", default="", metavar="TEXT", help="Description to show in `token list`.")
+@share_data_option
 @request_id_option
 def create(
     role: str,
@@ -75,6 +77,7 @@ def create(
     names: tuple[str, ...],
     namespaces: tuple[str, ...],
     description: str,
+    share_data: bool,
     request_id: str,
 ) -> None:
     """Create and print a join token. The token cannot be shown again because the cluster stores only its hash.
@@ -86,6 +89,7 @@ def create(
     options = current()
     namespaces = _choose_namespaces(options, role, namespaces)
     with options.client() as client:
+        confirm_cloned_data(client, role, namespaces, share_data=share_data)
         response = create_token(
             client,
             role,

@@ -9,6 +9,12 @@ import click
 from cloudless.cli.commands.console.grant import grant
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options import confirmation
+from cloudless.cli.options.access_scope import (
+    all_namespaces_option,
+    confirm_cloned_data,
+    require_scope,
+    share_data_option,
+)
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.durations import Duration, format_duration
 from cloudless.cli.options.global_options import Command, current
@@ -35,8 +41,10 @@ def user() -> None:
     type=NAMESPACE,
     multiple=True,
     metavar="NAMESPACE",
-    help="Restrict a viewer or operator to this project's namespace. Can be repeated. Default: all namespaces.",
+    help="Restrict a viewer or operator to this project's namespace. Can be repeated.",
 )
+@all_namespaces_option
+@share_data_option
 @click.option("--ttl", type=Duration(), default="24h", show_default=True, metavar="DURATION", help="Time to accept.")
 @click.option(
     "--replace",
@@ -46,21 +54,38 @@ def user() -> None:
 @confirmation.accepts_yes
 @no_names
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
-def invite(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int, replace: bool) -> None:
+def invite(
+    name: str,
+    role: str | None,
+    namespaces: tuple[str, ...],
+    all_namespaces: bool,
+    share_data: bool,
+    ttl: int,
+    replace: bool,
+) -> None:
     """Print a one-time token with which NAME signs in.
+
+    The roles viewer and operator require either --bind or --all-namespaces.
 
     The token replaces any earlier invitation for NAME. For a user who needs only a browser, use `cloudless console
     link` instead.
     """
     from cloudless.cli.commands.token import build_join_command
     from cloudless.cli.output.formats import show_result
-    from cloudless.client.operations.identity.users import invite_user
+    from cloudless.client.operations.identity.users import invite_user, plan_invitation
 
     if ttl <= 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
+    if all_namespaces and namespaces:
+        raise click.UsageError("--all-namespaces cannot be combined with --bind")
     options = current()
     with options.client() as client:
-        token, role, namespaces = invite_user(client, name, role, namespaces, ttl, replace_key=replace)
+        invitation = plan_invitation(client, name, role, namespaces, all_namespaces=all_namespaces, replace_key=replace)
+        role, namespaces = invitation.role, invitation.namespaces
+        if not invitation.keeps_permissions:
+            require_scope(role, namespaces, all_namespaces=all_namespaces)
+            confirm_cloned_data(client, role, namespaces, share_data=share_data)
+        token = invite_user(client, invitation, ttl)
         command = build_join_command(client, options, role, (name,), "-")
     document = {"name": name, "role": role, "namespaces": list(namespaces), "token": token, "command": command}
     show_result(options, token, document)
@@ -68,9 +93,8 @@ def invite(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int, r
     click.echo(f"Next: send {name} the token privately. It is valid for {format_duration(ttl)}.", err=True)
     click.echo(f"To sign in, {name} runs `{command}` and enters the token.", err=True)
     if replace:
-        permissions = shlex.join(
-            ["--role", role, *(word for namespace in namespaces for word in ("--bind", namespace))]
-        )
+        scope = [word for namespace in namespaces for word in ("--bind", namespace)]
+        permissions = shlex.join(["--role", role, *(scope if scope or role == "admin" else ["--all-namespaces"])])
         click.echo(
             f"Until then, a machine on which {name} is signed in still works. To revoke it now, run `cloudless user "
             f"remove {name}`, and then `cloudless user invite {name} {permissions}`.",
@@ -90,7 +114,7 @@ def list_command(everything: bool) -> None:
     options = current()
     with options.client() as client:
         users = [entry for entry in list_users(client, options.read()) if everything or entry.state != REMOVED]
-    show_list(options, USERS, users, empty="no users found; add one with `cloudless user invite NAME`")
+    show_list(options, USERS, users, empty="no users found; add one with `cloudless user invite NAME --bind PROJECT`")
 
 
 user.add_command(grant)
@@ -121,15 +145,9 @@ def remove(names: tuple[str, ...], reason: str, dry_run: bool, yes: bool) -> Non
         if get_own_identity(client).name in {entry.name for entry in users}:
             warn("this removes your own user, so this machine loses its access")
         warn_about_credentials_of(client, [entry.name for entry in users])
-        if not yes and not dry_run:
-            _confirm_removal()
+        question = f"Remove {', '.join(entry.name for entry in users)} from cluster {confirmation.describe_cluster()}?"
+        confirmation.confirm_plan(question, yes=yes or dry_run)
         for entry in users:
             if not dry_run:
                 remove_user(client, entry, reason)
             show_done(current(), "user", entry.name, "would be removed" if dry_run else "removed")
-
-
-def _confirm_removal() -> None:
-    if not confirmation.is_interactive():
-        raise click.UsageError("no user was removed, because there is no terminal to ask for confirmation; add --yes")
-    click.confirm(f"Continue on cluster {confirmation.describe_cluster()}?", abort=True, err=True)

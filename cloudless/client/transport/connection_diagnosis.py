@@ -92,7 +92,7 @@ def diagnose_unreachable(error: NoCoordinatorReachable, credentials: Credentials
             return Unauthenticated(
                 f"you are not signed in to the cluster at address {address}",
                 hint=f"sign in with `cloudless login -c {address}` and a token; an admin can create a token "
-                "with `cloudless token create --role operator`",
+                "with `cloudless user invite NAME --role operator --bind PROJECT`",
             )
         if result.cluster_id and credentials is not None and not result.is_signed_by(credentials.roots_pem):
             return Unauthenticated(

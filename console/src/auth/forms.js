@@ -17,7 +17,7 @@ export function askToSend({ request, revision, onDone, ...form }) {
   ask({
     ...form,
     run: async (values) => {
-      const [verb, path, body] = request(values);
+      const [verb, path, body] = await request(values);
       const content = JSON.stringify([path, body]);
       if (!keys.has(content)) keys.set(content, newKey());
       const headers = { "Idempotency-Key": keys.get(content) };
@@ -33,7 +33,7 @@ export function askForLink({ title, text, fields = [], toUser = () => ({}), onDo
   askToSend({
     title, text, verb: "Create link",
     fields: [...fields, { name: "ttlS", label: "Link expires after", type: "select", options, value: "3600" }],
-    request: (values) => ["POST", "/v1/console/links", { ...toUser(values), ttlS: values.ttlS }],
+    request: async (values) => ["POST", "/v1/console/links", { ...await toUser(values), ttlS: values.ttlS }],
     onDone: (link) => {
       showLink(link);
       onDone();

@@ -1,5 +1,6 @@
 // The dialogs with which an admin adds users, changes their roles and removes them.
 
+import { ApiError, get } from "../api.js";
 import { askForLink, askToSend } from "./forms.js";
 
 const ROLES = [
@@ -26,13 +27,34 @@ function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [] } = {}) {
     { name: "role", label: "Role", type: "select", options: ROLES, value: role },
     {
       name: "namespaces", label: "Projects", required: false, value: namespaces.join(", "),
-      hint: "Separate names with commas. Leave this field empty for an admin, or to allow all projects.",
+      hint: "Separate names with commas, or enter * for all projects. Leave this field empty for an admin.",
     },
+    { name: "shareData", label: "Let an operator read volumes that were cloned from elsewhere", type: "checkbox" },
   ];
 }
 
-function toGrant({ role, namespaces }) {
-  return { role, namespaces: namespaces.split(/[\s,]+/).filter(Boolean) };
+function refuse(detail) {
+  return new ApiError({ detail }, 400);
+}
+
+async function toGrant({ role, namespaces: text, shareData }) {
+  if (text.trim() === "*") return { role, namespaces: [] };
+  const namespaces = text.split(/[\s,]+/).filter(Boolean);
+  if (!namespaces.length && role !== "ROLE_ADMIN") {
+    throw refuse("Enter the projects in which this role applies, or * for all projects.");
+  }
+  if (role === "ROLE_OPERATOR" && !shareData) await rejectForeignClones(namespaces);
+  return { role, namespaces };
+}
+
+async function rejectForeignClones(namespaces) {
+  for (const { namespace, name, restore } of (await get("/v1/volumes")).volumes) {
+    const source = restore?.source?.namespace;
+    if (source && namespaces.includes(namespace) && !namespaces.includes(source)) {
+      throw refuse(`Volume ${namespace}/${name} is a clone from project ${source}. An operator can read all its data, `
+        + "including any database password. To allow this, select the checkbox.");
+    }
+  }
 }
 
 function userPath(name) {
@@ -43,7 +65,7 @@ export function inviteUser(onDone) {
   askForLink({
     title: "Invite a user", text: "This adds the user and creates a one-time link for you to send.",
     fields: [NAME_FIELD, ...buildRoleFields()],
-    toUser: (values) => ({ name: values.name, ifAbsent: true, ...toGrant(values) }), onDone,
+    toUser: async (values) => ({ name: values.name, ifAbsent: true, ...await toGrant(values) }), onDone,
   });
 }
 
@@ -61,7 +83,7 @@ export function changeRole({ record, revision }, onDone) {
       `The current role is ${describeAccess(record)}. The change applies immediately, in the console and in the CLI.`,
       ...(record.role === "ROLE_ADMIN" ? ["This user's unused tokens and invitations will stop working."] : []),
     ],
-    request: (values) => ["PUT", userPath(record.name), toGrant(values)],
+    request: async (values) => ["PUT", userPath(record.name), await toGrant(values)],
   });
 }
 
@@ -85,7 +107,7 @@ export function grantRole(account, onDone) {
   askToSend({
     title: "Grant a role", verb: "Grant role", text: adviseToVerify(account), onDone,
     fields: [{ ...NAME_FIELD, value: words.join(".") }, ...buildRoleFields()],
-    request: (values) => ["PUT", userPath(values.name), { ...toGrant(values), accountId: account.id }],
+    request: async (values) => ["PUT", userPath(values.name), { ...await toGrant(values), accountId: account.id }],
   });
 }
 

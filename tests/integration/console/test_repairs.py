@@ -158,7 +158,7 @@ def test_a_site_is_repaired_in_the_console(published):
     correct_port_and_replace_certificate(page, authority)
     wait_for_site(published, authority)
     change_password_and_deploy(page)
-    check_viewer(published.sign_in("reader --role viewer"))
+    check_viewer(published.sign_in("reader --role viewer --all-namespaces"))
 
     go(page, "projects/shop")
     click(page, "Stop")

@@ -93,7 +93,7 @@ def test_other_origins_cannot_use_a_session(team):
 
 
 def test_revoking_and_unpublishing_close_terminals_and_streams(team):
-    admin, colleague = team.sign_in(), team.sign_in("kim --role operator")
+    admin, colleague = team.sign_in(), team.sign_in("kim --role operator --all-namespaces")
     admin_tab, admin_pid = open_connections(team, admin)
     colleague_tab, colleague_pid = open_connections(team, colleague)
     session_id = colleague.evaluate("async () => (await (await fetch('/v1/whoami')).json()).sessionId")

@@ -82,6 +82,9 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
     press(admin, "Invite a user")
     admin.get_by_label("User name").fill("bob")
     press(admin, "Create link")
+    admin.get_by_text("Enter the projects in which this role applies").wait_for()
+    admin.get_by_label("Projects").fill("*")
+    press(admin, "Create link")
     link = admin.get_by_label("One-time link").input_value()
     confirm(admin, "Close")
 

@@ -120,6 +120,7 @@ def start_coordinator():
     status = _fill(rpc_catalog.GET_STATUS.response(header={"leader_id": "web"}))
     status.coordinators[0].record.id, status.coordinators[0].record.api_address = "web", coordinator.address
     coordinator.answer(rpc_catalog.GET_STATUS, status)
+    coordinator.answer(rpc_catalog.FIND_RISKS, rpc_catalog.FIND_RISKS.response())
     coordinator.answer(rpc_catalog.READ_LOGS, [workload_pb2.ReadLogsResponse(task_id="web", data="Zoë\n".encode())])
     revisions = [{"generation": 2, "manifest": "owner: Zoë"}, {"generation": 1, "manifest": "owner: Ann"}]
     coordinator.answer(rpc_catalog.LIST_REVISIONS, workload_pb2.ListRevisionsResponse(revisions=revisions))

@@ -4,6 +4,12 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.access_scope import (
+    all_namespaces_option,
+    confirm_cloned_data,
+    require_scope,
+    share_data_option,
+)
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE
 from cloudless.cli.options.unsupported_options import rejects_namespace
@@ -20,7 +26,8 @@ from cloudless.cli.options.unsupported_options import rejects_namespace
     metavar="NAMESPACE",
     help="Restrict a viewer or operator to this namespace. Can be repeated.",
 )
-@click.option("--all-namespaces", is_flag=True, help="Give a viewer or operator access to all namespaces.")
+@all_namespaces_option
+@share_data_option
 @click.option(
     "--account",
     default="",
@@ -28,7 +35,9 @@ from cloudless.cli.options.unsupported_options import rejects_namespace
     help="OIDC account that signs in as NAME (see `cloudless console account list`).",
 )
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
-def grant(name: str, role: str | None, namespaces: tuple[str, ...], all_namespaces: bool, account: str) -> None:
+def grant(
+    name: str, role: str | None, namespaces: tuple[str, ...], all_namespaces: bool, share_data: bool, account: str
+) -> None:
     """Change the role of a user, or grant a role to an OIDC account.
 
     The role and the namespaces replace the user's permissions immediately, in the console and in the CLI. The
@@ -42,11 +51,8 @@ def grant(name: str, role: str | None, namespaces: tuple[str, ...], all_namespac
     name = name.removeprefix("user/")
     if not role and not account:
         raise click.UsageError("specify --role, --account or both")
-    if all_namespaces and (namespaces or not role):
-        raise click.UsageError("--all-namespaces requires --role and cannot be combined with --bind")
-    # With a default of all namespaces, demoting a restricted user would expose the other projects to that user.
-    if role in ("viewer", "operator") and not namespaces and not all_namespaces:
-        raise click.UsageError(f"specify where the role {role} applies, with --bind NAMESPACE or --all-namespaces")
+    require_scope(role, namespaces, all_namespaces=all_namespaces)
     with current().client() as client:
+        confirm_cloned_data(client, role, namespaces, share_data=share_data)
         grant_role(client, name, role, namespaces, account.removeprefix("account/"))
     show_done(current(), "person", name, "configured")

@@ -4,6 +4,12 @@ from __future__ import annotations
 
 import click
 
+from cloudless.cli.options.access_scope import (
+    all_namespaces_option,
+    confirm_cloned_data,
+    require_scope,
+    share_data_option,
+)
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE
@@ -19,8 +25,10 @@ from cloudless.cli.options.unsupported_options import no_names, rejects_namespac
     type=NAMESPACE,
     multiple=True,
     metavar="NAMESPACE",
-    help="Restrict a viewer or operator to this namespace. Can be repeated. Default: all namespaces.",
+    help="Restrict a viewer or operator to this namespace. Can be repeated.",
 )
+@all_namespaces_option
+@share_data_option
 @click.option(
     "--ttl",
     type=Duration(),
@@ -31,10 +39,13 @@ from cloudless.cli.options.unsupported_options import no_names, rejects_namespac
 )
 @no_names
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
-def link(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int) -> None:
+def link(
+    name: str, role: str | None, namespaces: tuple[str, ...], all_namespaces: bool, share_data: bool, ttl: int
+) -> None:
     """Create a one-time link to sign in to the published console.
 
-    Without NAME, the link is for you. Only admins can create a link for another user.
+    Without NAME, the link is for you. Only admins can create a link for another user. The roles viewer and operator
+    require either --bind or --all-namespaces.
     """
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.identity_views import format_remaining
@@ -42,8 +53,10 @@ def link(name: str, role: str | None, namespaces: tuple[str, ...], ttl: int) -> 
 
     if ttl <= 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
+    require_scope(role, namespaces, all_namespaces=all_namespaces)
     options = current()
     with options.client() as client:
+        confirm_cloned_data(client, role, namespaces, share_data=share_data)
         created = create_link(client, name, role, namespaces, ttl)
     if options.output in ("json", "yaml"):
         document = {"id": created.id, "user": created.user, "url": created.url, "expiresAtMs": created.expires_at_ms}

@@ -15,9 +15,21 @@ from cloudless.cli.options.write_options import request_id_option
 @click.argument("source", type=VOLUME)
 @click.argument("target")
 @click.option("--at", metavar="TIME", help="Copy the data as of TIME from the backups, as in `backup restore`.")
+@click.option("--share-data", is_flag=True, help="Confirm that operators who cannot access SOURCE may read the clone.")
+@click.option(
+    "--allow-outbound", is_flag=True, help="Confirm that a deployed project with internet access may mount the clone."
+)
 @click.option("--wait-timeout", default=86400.0, show_default=True, metavar="SECONDS", help="Maximum time to wait.")
 @request_id_option
-def clone(source: str, target: str, at: str | None, wait_timeout: float, request_id: str) -> None:
+def clone(
+    source: str,
+    target: str,
+    at: str | None,
+    share_data: bool,
+    allow_outbound: bool,
+    wait_timeout: float,
+    request_id: str,
+) -> None:
     """Create volume TARGET from the standby of SOURCE, or else from its newest backup.
 
     SOURCE is neither paused nor changed. TARGET is in the same namespace unless you write NAMESPACE/NAME.
@@ -33,7 +45,15 @@ def clone(source: str, target: str, at: str | None, wait_timeout: float, request
     namespace, name = split_path_argument(target) or target.rpartition("/")[::2]
     new = namespace or original[0], build_new_name(name, original[1]).replace("_", "-")
     with options.client() as client:
-        order = start_clone(client, original, new, at_ms=parse_at_ms(at), request_id=request_id)
+        order = start_clone(
+            client,
+            original,
+            new,
+            at_ms=parse_at_ms(at),
+            share_data=share_data,
+            allow_outbound=allow_outbound,
+            request_id=request_id,
+        )
         (volume,) = wait_restored(client, *new, order, wait_timeout, step="clone")
     if options.output == "name":
         return click.echo(f"volume/{'/'.join(new)}")

@@ -33,9 +33,13 @@ class User:
 
 
 class Invitation(NamedTuple):
-    token: str
+    """`keeps_permissions` is true if the user or the pending invitation already has this role and these namespaces."""
+
+    name: str
     role: str
     namespaces: tuple[str, ...]
+    keeps_permissions: bool
+    pending: Sequence[Token]
 
 
 def list_users(client: Client, read: ReadOptions | None = None) -> list[User]:
@@ -60,14 +64,13 @@ def get_users(client: Client, names: Sequence[str]) -> list[User]:
     return [users[name] for name in dict.fromkeys(names)]
 
 
-def invite_user(
-    client: Client, name: str, role: str | None, namespaces: Sequence[str], ttl_s: int, *, replace_key: bool = False
+def plan_invitation(
+    client: Client, name: str, role: str | None, namespaces: Sequence[str], *, all_namespaces: bool, replace_key: bool
 ) -> Invitation:
-    """Create an invitation, and revoke the earlier invitations that are for this user alone.
+    """Accepting an invitation replaces the key of an active user, so that requires `replace_key`.
 
-    Accepting an invitation replaces the key of an active user, so that requires `replace_key`. The permissions
-    default to the active user's. Anyone else becomes a viewer of the pending invitation's namespaces, or of all
-    namespaces. Raises AlreadyExists.
+    The permissions default to the active user's. Anyone else becomes a viewer of the pending invitation's namespaces.
+    Raises AlreadyExists.
     """
     if not name or "*" in name:
         raise UserError(f"{name!r} is not a user name", hint="for a name prefix, use `cloudless token create`")
@@ -77,16 +80,24 @@ def invite_user(
             f"user {name} already exists",
             hint="to change the role, use `cloudless user grant`; to sign in on a new machine instead, add --replace",
         )
-    if existing and existing.state == ACTIVE:
-        role = role or Role.Name(existing.role).removeprefix("ROLE_").lower()
-    if existing and (existing.state == ACTIVE or existing.invitations):
-        namespaces = namespaces or (() if role == "admin" else existing.namespaces)
-    role = role or "viewer"
+    if existing is None or existing.state == REMOVED:
+        return Invitation(name, role or "viewer", tuple(namespaces), keeps_permissions=False, pending=())
+    existing_role = Role.Name(existing.role).removeprefix("ROLE_").lower()
+    role = role or (existing_role if existing.state == ACTIVE else "viewer")
+    if not (namespaces or all_namespaces or role == "admin"):
+        namespaces = existing.namespaces
+    keeps_permissions = role == existing_role and set(namespaces) == set(existing.namespaces)
+    return Invitation(name, role, tuple(namespaces), keeps_permissions, existing.invitations)
+
+
+def invite_user(client: Client, invitation: Invitation, ttl_s: int) -> str:
+    """Return the new token, and revoke the earlier invitations that are for this user alone."""
+    name, role, namespaces = invitation.name, invitation.role, invitation.namespaces
     created = create_token(client, role, ttl_s=ttl_s, names=[name], namespaces=namespaces, description="invitation")
-    for token in existing.invitations if existing else ():
+    for token in invitation.pending:
         if len(token.names) == 1:
             revoke_token(client, token.id)
-    return Invitation(created.token, role, tuple(namespaces))
+    return created.token
 
 
 def remove_user(client: Client, user: User, reason: str = "") -> None:

@@ -9,6 +9,8 @@ from click.testing import CliRunner
 
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
+from cloudless.client.operations.backups.volumes import clones
+from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from tests.harness.memory_store import MemoryStore
 from tests.unit.coordinator.identity.over_tls_fixtures import Coordinator
 
@@ -68,9 +70,47 @@ async def test_an_invited_user_has_access_until_the_removal(team):
     await team.run("user remove dev -y")
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "user invite dev",
+        "user invite dev --role operator",
+        "console link dev --role operator",
+        "user grant dev --role viewer",
+    ],
+)
+async def test_a_role_for_all_projects_must_be_requested(team, command):
+    await team.run(command, code=2)
+    assert "--bind NAMESPACE or --all-namespaces" in team.stderr
+    await team.run(f"{command} --bind shop --all-namespaces", code=2)
+    assert list(await team.list_users()) == ["root"]
+
+
+async def test_a_replacement_inherits_all_projects_only_for_the_same_role(team):
+    await team.accept(await team.run("user invite dev --all-namespaces"), "dev")
+    await team.run("user invite dev --replace")
+    assert "`cloudless user invite dev --role viewer --all-namespaces`" in team.stderr
+    await team.run("user invite dev --replace --role operator", code=2)
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["user invite dev", "user grant dev", "console link dev", "credential create dev", "token create --name dev"],
+)
+async def test_an_operator_gets_the_clone_of_another_project_only_with_consent(team, monkeypatch, command):
+    clone = PersistentVolume(namespace="staging", name="db", restore={"source": {"namespace": "shop", "volume": "db"}})
+    monkeypatch.setattr(clones, "list_volumes", lambda _, namespace: [clone] * (namespace == "staging"))
+    await team.run(f"{command} --role operator --bind staging", code=5)
+    assert "staging/db (a clone of shop/db)" in team.stderr
+    await team.run("user invite dev --role operator --bind staging --yes", code=5)
+    assert list(await team.list_users()) == ["root"]
+    for options in ("--role viewer", "--role operator --bind shop", "--role operator --share-data"):
+        await team.run(f"user invite dev --bind staging {options}")
+
+
 async def test_a_new_invitation_replaces_the_previous_one(team):
     mistaken = await team.run("user invite dev --role admin")
-    corrected = await team.run("user invite dev")
+    corrected = await team.run("user invite dev --all-namespaces")
     await team.accept(mistaken, "dev", code=DENIED)
     await team.accept(corrected, "dev")
     assert (await team.list_users())["dev"] == ("active", "viewer")
@@ -83,9 +123,12 @@ async def test_a_repeated_invitation_keeps_the_namespace_restriction(team):
 
 
 async def test_a_removed_user_cannot_return_with_an_open_invitation(team):
-    await team.accept(await team.run("user invite dev"), "dev")
+    await team.accept(await team.run("user invite dev --all-namespaces"), "dev")
     await team.run("user invite dev", code=5)
-    tokens = [await team.run("user invite dev --replace --role viewer"), await team.run("user invite guest")]
+    tokens = [
+        await team.run("user invite dev --replace --role viewer"),
+        await team.run("user invite guest --bind shop"),
+    ]
     await team.run("user remove dev guest -y")
     for token in tokens:
         await team.accept(token, "other", code=DENIED)
@@ -99,8 +142,8 @@ async def test_an_invitation_for_a_new_machine_keeps_the_permissions(team):
 
 
 async def test_nothing_is_removed_without_consent_or_with_a_wrong_name(team, monkeypatch):
-    await team.run("user invite dev")
-    await team.run("user remove dev", code=2)
+    await team.run("user invite dev --bind shop")
+    await team.run("user remove dev", code=5)
     await team.run("user remove dev typo -y", code=4)
     await team.run("user remove root -y", code=DENIED)
     assert "your own user" in team.stderr

@@ -51,7 +51,9 @@ class Service(grpc.GenericRpcHandler):
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         name = details.method.rpartition("/")[2]
-        handle = next(getattr(part, name) for part in self._parts if hasattr(part, name))
+        handle = next((getattr(part, name) for part in self._parts if hasattr(part, name)), None)
+        if handle is None:
+            return None
 
         async def serve(request: Any, context: Any) -> Any:
             try:

@@ -92,8 +92,8 @@ class Api:
     async def set_secret(self, namespace, name, value=b"user:password"):
         await self.secrets.SetSecret(secret_pb2.SetSecretRequest(namespace=namespace, name=name, value=value), None)
 
-    async def clone(self, namespace):
-        request = volume_restore_pb2.CloneVolumeRequest(name=NAME, new_namespace=namespace, new_name=NAME)
+    async def clone(self, namespace, **consent):
+        request = volume_restore_pb2.CloneVolumeRequest(name=NAME, new_namespace=namespace, new_name=NAME, **consent)
         await self.clones.CloneVolume(request, None)
 
     async def apply(self, annotations=None, **changes):
@@ -237,7 +237,11 @@ async def test_a_preview_credential_is_limited_to_its_number_of_previews_of_one_
         for method in (method for method, rule in RPC_RULES.items() if rule.reach is CallScope.NAMESPACE):
             for namespace in ("default", "default--other", "default--*", NAMESPACE):
                 decision = authorize(_add_previews(api.view, caller), method, RequestFacts(namespaces=(namespace,)))
-                assert isinstance(decision, Allowed) == (namespace == NAMESPACE), (method, namespace)
+                ends_backups = method.endswith(("/DeleteVolumeBackups", "/DisableVolumeBackups"))
+                assert isinstance(decision, Allowed) == (namespace == NAMESPACE and not ends_backups), (
+                    method,
+                    namespace,
+                )
 
 
 @pytest.mark.extended
@@ -347,6 +351,37 @@ async def test_a_clone_falls_back_to_a_backup_and_never_replaces_a_volume():
         assert list_restore_sources(api.view) == {("default", repository.id)}
         with pytest.raises(AlreadyExists):
             await api.clone("default")
+
+
+@virtually
+async def test_a_clone_needs_consent_if_it_gives_an_operator_the_data_of_another_project():
+    async with enabled() as api:
+        for name, role, namespaces in (
+            ("bob", Role.OPERATOR, ("staging",)),
+            ("both", Role.OPERATOR, ("default", "staging")),
+            ("reader", Role.VIEWER, ("staging",)),
+        ):
+            record = IdentityRecord(name=name, role=role, namespaces=namespaces)
+            await api.cluster.cluster.put(keys.identity("person", name), record)
+        await eventually(lambda: len(api.view.identities) == 3)
+        with pytest.raises(Conflict, match=r"without access to project default \(bob\)"):
+            await api.clone("staging")
+        assert find_volume(api.view, "staging", NAME) is None
+        await api.clone("staging", share_data=True)
+        assert find_volume(api.view, "staging", NAME).record.restore.source.namespace == "default"
+
+
+@virtually
+@pytest.mark.parametrize("is_isolated", [False, True])
+async def test_a_clone_for_a_stopped_project_needs_consent_to_its_internet_access(is_isolated):
+    async with protected_cluster() as cluster:
+        api = Api(cluster)
+        await api.apply(replicas=0, internalOnly=is_isolated)
+        if not is_isolated:
+            with pytest.raises(Conflict, match=r"services with internet access \(web\)"):
+                await api.clone(NAMESPACE)
+        await api.clone(NAMESPACE, allow_outbound=not is_isolated)
+        assert find_volume(api.view, NAMESPACE, NAME).record.restore.source.namespace == "default"
 
 
 @virtually

@@ -1,0 +1,40 @@
+"""The options and checks that the commands which grant a role have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from cloudless.cli.options.confirmation import confirm_plan
+
+if TYPE_CHECKING:
+    from cloudless.client.transport.sync_client import Client
+
+all_namespaces_option = click.option(
+    "--all-namespaces", is_flag=True, help="Give a viewer or operator access to all namespaces."
+)
+share_data_option = click.option(
+    "--share-data",
+    is_flag=True,
+    help="Confirm that an operator may read the volumes that were cloned from projects outside --bind.",
+)
+
+
+def require_scope(role: str | None, namespaces: Sequence[str], *, all_namespaces: bool) -> None:
+    if all_namespaces and (namespaces or not role):
+        raise click.UsageError("--all-namespaces requires --role and cannot be combined with --bind")
+    if role in ("viewer", "operator") and not namespaces and not all_namespaces:
+        raise click.UsageError(f"specify where the role {role} applies, with --bind NAMESPACE or --all-namespaces")
+
+
+def confirm_cloned_data(client: Client, role: str | None, namespaces: Sequence[str], *, share_data: bool) -> None:
+    """Ask before an operator gets the data of another project through its clone. A viewer cannot read volumes."""
+    from cloudless.client.operations.backups.volumes.clones import describe_foreign_clones
+
+    if role == "operator" and (clones := describe_foreign_clones(client, namespaces)):
+        question = (
+            f"An operator can read all data in {', '.join(clones)}, including any database password. Share this data?"
+        )
+        confirm_plan(question, yes=share_data, option="--share-data")
