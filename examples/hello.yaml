@@ -1,6 +1,6 @@
 # A small web service: three replicas, spread over the zones. Each replica responds with its task, node and zone.
 #
-#   cloudless workload apply -f example:hello --wait
+#   cloudless workload apply -f example:hello
 #   cloudless task list -w hello            # the PORTS column shows the port of each replica
 #
 # The server listens only on loopback. To accept connections from other hosts, replace "127.0.0.1" with "".

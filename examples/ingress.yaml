@@ -1,4 +1,4 @@
-# An HTTPS route that exposes a workload under a host name. `cloudless workload apply --wait` and `cloudless ingress
+# An HTTPS route that exposes a workload under a host name. `cloudless workload apply` and `cloudless ingress
 # list` print the URL. Names that end in .localhost resolve to your own machine. To make a client trust their
 # certificates, give it the root certificate from `cloudless certificate root`.
 apiVersion: cloudless/v1

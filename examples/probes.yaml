@@ -2,7 +2,7 @@
 # available: `cloudless task list` shows it as not ready, and an update waits for it. If /livez fails three times in a
 # row, the task is restarted.
 #
-#   cloudless workload apply -f example:probes --wait
+#   cloudless workload apply -f example:probes
 #   cloudless task list -w probes           # see the READY column
 #   cloudless events -f                     # watch for TaskReady, TaskNotReady and TaskUnhealthy
 apiVersion: cloudless/v1

@@ -2,7 +2,7 @@
 # completed. The order also applies to updates. If you apply new versions of the server and the migration together, the
 # old server keeps running until the new migration has completed.
 #
-#   cloudless workload apply -f example:start-order
+#   cloudless workload apply -f example:start-order --no-wait
 #   cloudless workload explain shop         # show what the server is waiting for
 apiVersion: cloudless/v1
 kind: Workload

@@ -231,7 +231,7 @@ class ComposeStack:
         metadata = {"name": name, "namespace": NAMESPACE, "annotations": annotations}
         manifest = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata}
         manifest["spec"] = {"executor": "process", "stopGrace": "1s", **spec}
-        self._at(coordinator, "workload", "apply", "-f", "-", given=json.dumps(manifest))
+        self._at(coordinator, "workload", "apply", "-f", "-", "--no-wait", given=json.dumps(manifest))
 
     # --- how it is asked ---
 

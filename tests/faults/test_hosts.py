@@ -184,9 +184,9 @@ def test_a_host_that_lost_its_disk_is_replaced_with_one_command(trial, cluster):
     assert [member["memberRole"] for member in status["coordinators"]] == ["voter"] * 3
 
 
-def deploy_on_h1(cluster):
+def deploy_on_h1(cluster, key_file):
     """Give h1 a database with a client, a route, the backups of another node, a running job and the leadership."""
-    cluster.cli("node", "drain", "h3", "-y")  # h1 and h2 then store each other's backups
+    cluster.cli("node", "drain", "h3", "-y", "--no-wait")  # h1 and h2 then store each other's backups
     volumes = [{"name": "data", "mountPath": "/data", "persistent": True}]
     server = {
         "command": ["httpd", "-f", "-p", "80"],
@@ -197,14 +197,14 @@ def deploy_on_h1(cluster):
     apply_workload(cluster, "web", "h1", ingress=[{"host": SITE, "tls": "none"}], **server)
     client = ["sh", "-c", "while nc -w 2 db 80 -e true; do date >/data/seen; sleep 1; done; exit 1"]
     apply_workload(cluster, "app", "h2", command=client, volumes=volumes)
-    cluster.cli("backup", "enable", "--all")
+    cluster.cli("backup", "enable", "--all", "--save-key", str(key_file))
     for volume in ("db.data.0", "app.data.0"):
         cluster.cli("backup", "run", volume, "--wait")
     cluster.cli("node", "uncordon", "h3")
     placement = {"nodeSelector": {"cloudless.io/node": "h1"}}
     job = build_manifest("report", command=["sleep", "3600"], schedule={"cron": "@yearly"}, placement=placement)
     cluster.cli("workload", "apply", "-f", "-", stdin=job)
-    cluster.cli("workload", "run", "report")
+    cluster.cli("workload", "run", "report", "--no-wait")
     wait_until(lambda: find_running_tasks(cluster, "report"), period_s=1)
     cluster.cli("cluster", "transfer-leader", "h1")
 
@@ -215,7 +215,7 @@ def list_problem_ids(cluster):
 
 @scenario(82, needs=NEEDS, budget_s=BUDGET_S + NOTIFY_WITHIN_S)
 def test_a_power_cut_sends_one_notification_and_one_all_clear(trial, cluster):
-    deploy_on_h1(cluster)
+    deploy_on_h1(cluster, trial.root / "recovery.key")
     with Webhook(GATEWAY) as webhook, Mailbox(GATEWAY) as mailbox:
 
         def expect_message(figure, number):

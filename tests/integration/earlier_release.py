@@ -149,6 +149,7 @@ class CommandLine:
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
         assert Path(self._read()).is_relative_to(tree), f"the command line was not imported from {tree}"
+        self.no_wait = ("--no-wait",) if tree == ROOT else ()  # Earlier releases wait only with `--wait`.
 
     def __call__(self, *words: str | Path, **settings: str) -> Answer:
         assert self._process.stdin is not None

@@ -135,7 +135,7 @@ COUNT = sum(map(len, NAMES.values()))
 
 def apply_all(cluster: LocalCluster, cli: CommandLine, shown: Shown, *, settle: bool = True) -> None:
     for path in EXAMPLES:
-        shown.changes[f"apply {path.stem}"] = cli("workload", "apply", "-f", path, *JSON)
+        shown.changes[f"apply {path.stem}"] = cli("workload", "apply", "-f", path, *cli.no_wait, *JSON)
     if settle:
         cluster.until(lambda: is_settled(cli("workload", "list", *JSON).json), "every example runs", SETTLED_S, POLL_S)
 
@@ -167,7 +167,8 @@ def change(cluster: LocalCluster, cli: CommandLine, shown: Shown) -> None:
 
     def do(*words: str | Path) -> None:
         question = " ".join(word.stem if isinstance(word, Path) else word for word in words)
-        shown.changes[question] = cli("wl", *words, *JSON)
+        no_wait = () if "pause" in words else cli.no_wait
+        shown.changes[question] = cli("wl", *words, *no_wait, *JSON)
 
     for path, names in NAMES.items():
         for name in names:

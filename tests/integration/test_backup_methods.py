@@ -86,7 +86,7 @@ def test_postgresql_is_backed_up_as_a_dump(ledger):
     ledger.cluster.until(lambda: not subprocess.call([*psql, "create table t (row text)"]), "the server answers")
     while not is_filled(ledger):
         subprocess.check_call([*psql, "insert into t select repeat('x', 1000) from generate_series(1, 10000)"])
-    assert "A dump omits" in run(ledger, "backup enable --all")
+    assert "A dump omits" in run(ledger, "backup enable --all --no-wait")
     assert ledger.wait_until_verified().method == "postgresql"
 
     run(ledger, f"backup enable {VOLUME} --method auto")
@@ -124,7 +124,7 @@ def test_snapshots_need_no_standby_and_outlast_changes_to_the_volume(ledger):
     for command in (
         "backup restore --wait --yes",
         f"volume move --wait --to {AGENTS[1]}",
-        "volume protect --yes",
+        "volume protect --yes --no-wait",
         "volume unprotect --yes",
     ):
         run(ledger, f"{command} {VOLUME}")

@@ -38,13 +38,13 @@ def test_a_volume_is_restored_on_its_storage_node_and_then_backed_up_to_a_third_
         cluster.kill(node_id)
         cluster.kill_tasks(node_id)
         cluster.until(lambda: "OFFLINE" in run("node", "list"), "the node is offline", poll_s=1)
-        return run("node", "remove", node_id)
+        return run("node", "remove", node_id, "--yes")
 
     cluster.apply(manifest_of("db", volumes=[{"name": "data", "mountPath": "/mnt", "persistent": True}]))
     cluster.until(lambda: [task.state for task in cluster.tasks("db")] == ["RUNNING"], "the task runs")
     get_file().write_bytes(rows := os.urandom(20 << 20))
     assert UNPROTECTED in run_cli(cluster, "doctor").text
-    run("backup", "enable", "--all")
+    run("backup", "enable", "--all", "--save-key", cluster.root / "recovery.key")
     run("backup", "run", VOLUME, "--wait")
     cluster.until(lambda: get_volume().last_verified_at_ms, "the backup is verified")
     assert UNPROTECTED not in run_cli(cluster, "doctor").text

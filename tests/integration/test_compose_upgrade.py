@@ -98,7 +98,7 @@ def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):
         upgrade(cluster, shell)
 
     shell.compose("plan")
-    assert "unchanged" in run(shell, "workload", "apply", "-", stdin=shell.compose("convert").stdout)
+    assert "unchanged" in run(shell, "workload", "apply", "-", "--no-wait", stdin=shell.compose("convert").stdout)
     shell.compose("up", "-d")
     run(old_client, "compose", "up", "-d")
     assert shell.tasks() == tasks
@@ -119,7 +119,7 @@ def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):
     assert shell.compose("exec", "db", "cat", "/version").stdout == "built\n"
     assert (read_rows(), shell.volumes()) == (["named", "plain"], ["db", "plain"])
 
-    assert ("volume undelete" in shell.compose("down", "-v").stderr) == is_upgraded
+    assert ("volume undelete" in shell.compose("down", "-v", "--yes").stderr) == is_upgraded
     assert shell.volumes() == []
     if is_upgraded:
         for name in ("db", "plain"):

@@ -178,7 +178,7 @@ def test_a_user_bound_to_a_namespace_runs_root_tasks_only_if_an_admin_allows_it(
     assert bob.run("namespace", "set", "team-a", "--privileged").returncode == 6
     assert cluster.run("namespace", "set", "team-a", "--privileged").returncode == 0
     assert [each["settings"]["privileged"] for each in bob.json("namespace", "list", "-n", "team-a")] == [True]
-    assert bob.run("workload", "apply", "-f", str(manifest)).returncode == 0
+    assert bob.run("workload", "apply", "-f", str(manifest), "--no-wait").returncode == 0
     described = bob.json("node", "describe", "agent-1")
     assert (described["node"]["id"], described["events"]) == ("agent-1", [])
     assert {task["desired"]["namespace"] for task in described["tasks"]} <= {"team-a"}

@@ -172,7 +172,7 @@ def test_the_ingress_example_answers_at_the_url_that_apply_prints(cluster: Local
     url = f"https://hello.localhost:{https_port}"
 
     try:
-        must(run_cli(cluster, "workload", "apply", "-f", "example:ingress"))
+        must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--no-wait"))
         cluster.until(lambda: "READY" in run_cli(cluster, "ingress", "list").text, "the route is ready")
         assert url in must(run_cli(cluster, "workload", "apply", "-f", "example:ingress", "--wait"))
         trust = ssl.create_default_context(cadata=must(run_cli(cluster, "certificate", "root")))

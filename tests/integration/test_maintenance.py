@@ -92,6 +92,8 @@ def test_visitors_see_the_page_until_it_is_switched_off(shell, cluster):
     assert list_problem_kinds(shell) == {"site-maintenance"}
 
     switch(shell, "on")
+    assert (fetch(cluster), fetch(cluster, STAFF)) == (PAGE, (200, "v3"))
+    switch(shell, "on", "--message", "", "--allow-from", "")
     assert fetch(cluster, STAFF) == (503, "503 Service Unavailable: down for maintenance\n")
     switch(shell, "off")
     assert fetch(cluster) == (200, "v3")

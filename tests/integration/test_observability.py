@@ -61,7 +61,7 @@ def find_span(trace: list[Seen], name: str, kind: str) -> Seen | None:
 def apply_by_command(cluster: LocalCluster, tmp_path: Path, receiver: Receiver, manifest: str) -> None:
     file = tmp_path / "workload.yaml"
     file.write_text(manifest)
-    must(run_cli(cluster, "workload", "apply", "-f", file, OTLP_ENDPOINT=receiver.url))
+    must(run_cli(cluster, "workload", "apply", "-f", file, "--no-wait", OTLP_ENDPOINT=receiver.url))
 
 
 def spans_since(receiver: Receiver, name: str, since_ns: int) -> list[Seen]:

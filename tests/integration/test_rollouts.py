@@ -107,7 +107,7 @@ def test_a_bad_change_goes_back_and_no_request_to_the_old_version_fails(
     cluster.until(lambda: all(map(answers, visitor.urls)), "the first version answers")
     with visitor.visiting():
         bad = write(tmp_path, "bad", replicas=2, rollout=SAFE, ports=[{"name": "http"}], command=BAD[what])
-        must(run_cli(cluster, "workload", "apply", "-f", bad))
+        must(run_cli(cluster, "workload", "apply", "-f", bad, "--no-wait"))
         cluster.until(lambda: len(cluster.tasks("web", all=True)) > 2, "a task of the new version was made")
         if leader_dies:
             cluster.kill(cluster.leader())
@@ -145,13 +145,13 @@ def test_a_canary_is_started_promoted_and_rolled_back_manually(cluster: LocalClu
     first = write(tmp_path, "first", replicas=3, rollout=rollout, env={"V": "1"})
     must(run_cli(cluster, "workload", "apply", "-f", first, "--wait"))
     second = write(tmp_path, "second", replicas=3, rollout=rollout, env={"V": "2"})
-    must(run_cli(cluster, "workload", "apply", "-f", second))
-    cluster.until(lambda: phase(cluster) == "AWAITING_PROMOTION", "one new task is well")
+    assert "rollout promote" in must(run_cli(cluster, "workload", "apply", "-f", second))
+    assert phase(cluster) == "AWAITING_PROMOTION"
     cluster.until(lambda: versions(cluster) == ["1", "1", "2"], "it has taken the place of an old one")
     victim = cluster.leader()
     cluster.signal(victim, signal.SIGKILL)
     must(run_cli(cluster, "workload", "rollout", "promote", "web"))
-    must(run_cli(cluster, "workload", "rollout", "status", "web", "--wait", "--wait-timeout", "60"))
+    assert phase(cluster) == "COMPLETED"
     cluster.until(lambda: versions(cluster) == ["2", "2", "2"], "all are new")
     must(run_cli(cluster, "workload", "rollout", "undo", "web", "--wait", "--wait-timeout", "60"))
     cluster.until(lambda: versions(cluster) == ["1", "1", "1"], "all are as they were")
@@ -159,11 +159,18 @@ def test_a_canary_is_started_promoted_and_rolled_back_manually(cluster: LocalClu
     assert status["rollout"]["phase"].endswith("COMPLETED")
 
 
+@pytest.mark.parametrize("spec", [{"replicas": 0}, {"schedule": {"cron": "@yearly"}}], ids=["stopped", "scheduled"])
+def test_apply_does_not_wait_for_tasks_that_are_not_due(cluster: LocalCluster, tmp_path: Path, spec: dict) -> None:
+    for version in "12":
+        must(run_cli(cluster, "workload", "apply", "-f", write(tmp_path, "idle", env={"V": version}, **spec)))
+    assert cluster.tasks("web") == []
+
+
 def test_work_that_ends_is_complete_and_waiting_for_it_ends_well(cluster: LocalCluster, tmp_path: Path) -> None:
     once = {"restartPolicy": {"policy": "ON_FAILURE", "maxRetries": 1, "backoff": "100ms"}}
     job = write(tmp_path, "job", replicas=3, command=["sh", "-c", "echo done"], **once)
     said = run_cli(cluster, "workload", "apply", "-f", job, "--wait", "--wait-timeout", "60")
-    assert "is rolled out" in must(said)
+    assert "workload/web: " in must(said)
     cluster.until(lambda: "COMPLETED" in must(run_cli(cluster, "workload", "get", "web")), "all three have ended")
     assert [task for task in cluster.tasks("web") if task.desired.desired == DESIRED_RUNNING and running(task)] == []
     while_seen = {"minReady": "5s"}  # a task that runs for a moment before it fails would count at once
@@ -195,7 +202,7 @@ def test_a_full_cluster_is_drained_when_the_deadline_is_over(cluster: LocalClust
     large = {"resources": {"requests": {"cpu": "2200m", "memory": "8Mi"}}}
     must(run_cli(cluster, "workload", "apply", "-f", write(tmp_path, "full", replicas=len(AGENTS), **large), "--wait"))
     kept = {task.desired.id for task in serving(cluster)}
-    must(run_cli(cluster, "node", "drain", DRAINED))
+    must(run_cli(cluster, "node", "drain", DRAINED, "--no-wait"))
     cluster.until(
         lambda: "until another node has capacity" in must(run_cli(cluster, "workload", "explain", "web")),
         "it says why it stays",

@@ -54,7 +54,13 @@ def show_outdated(options: Options, *, shows_all: bool) -> None:
 
 
 def update_image(
-    options: Options, image: str, wait_timeout_s: float | None, *, dry_run: bool, assume_yes: bool, accepted: Collection[str]
+    options: Options,
+    image: str,
+    wait_timeout_s: float | None,
+    *,
+    dry_run: bool,
+    assume_yes: bool,
+    accepted: Collection[str],
 ) -> None:
     """Without `wait_timeout_s`, the rollouts are only started."""
     namespace = options.namespace or "default"

@@ -12,7 +12,6 @@ from typing import Any
 import click
 
 from cloudless.cli.options.global_options import current
-from cloudless.core.confirmation import build_unconfirmed_error
 
 yes_option = click.option("--yes", "-y", is_flag=True, help="Confirm the requested action without a prompt.")
 
@@ -32,6 +31,8 @@ def confirm_plan(question: str, *, yes: bool, option: str = "--yes") -> None:
 
     Raises Abort if the user declines, and Conflict if there is no terminal.
     """
+    from cloudless.core.confirmation import build_unconfirmed_error  # `--help` must not load the package `core`.
+
     if yes:
         return
     if not is_interactive():

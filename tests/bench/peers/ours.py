@@ -62,10 +62,10 @@ class Ours:
         document = {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": workload}, "spec": spec}
         file = self._cluster.root / f"{workload}.json"
         file.write_text(json.dumps(document))
-        return self.command("workload", "apply", "-f", str(file))
+        return self.command("workload", "apply", "-f", str(file), "--no-wait")
 
     def remove(self, workload: str) -> Command:
-        return self.command("workload", "delete", workload)
+        return self.command("workload", "delete", workload, "--no-wait")
 
     def listing(self) -> Command:
         return self.command("workload", "list")

@@ -15,7 +15,7 @@ services:
             if row["record"]["annotations"].get("ha-test-value") == "2":
                 print(row["record"]["name"])
                 break
-        ') && [ -n "$$name" ] && cloudless --context compose -n ha-test workload delete "$$name" && break
+        ') && [ -n "$$name" ] && cloudless --context compose -n ha-test workload delete "$$name" --no-wait && break
           sleep 0.2
         done
         sleep infinity & wait

@@ -77,7 +77,7 @@ def edit_manifest_during_a_restart(page, team):
     press(page, f"manifest.yaml, line {len(text.partition('mountPath:')[0].splitlines())}")
     editor.fill(text.replace("echo two", "echo three"))
     review(page)
-    team.run("workload restart pasted/app")
+    team.run("workload restart pasted/app --no-wait")
     press(page, "Deploy")
     review(page, "Review again")
     page.get_by_label("Type app to confirm").fill("app")

@@ -65,7 +65,7 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     assert MARKUP in read_plan(page)
     assert "LINES" not in read_plan(page)
 
-    team.run("workload restart edited/web")
+    team.run("workload restart edited/web --no-wait")
     click(page, "Apply")
     page.wait_for_selector("text=The workload web has changed since this plan")
     click(page, "Review again")

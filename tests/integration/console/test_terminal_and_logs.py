@@ -22,7 +22,7 @@ def deploy(team, tmp_path, workload, script, replicas=1):
     metadata = {"name": name, "namespace": namespace}
     path = tmp_path / f"{name}.yaml"
     path.write_text(json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec}))
-    team.run(f"workload apply -f {path}")
+    team.run(f"workload apply -f {path} --no-wait")
 
 
 def see(locator, text):

@@ -240,7 +240,7 @@ def test_consistency_and_selector_reach_the_coordinator(coordinator: FakeCoordin
 def test_a_name_may_carry_its_namespace(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse())
     for words in (["shop/web"], ["web", "--namespace", "shop"], ["web"]):
-        assert run(coordinator, "workload", "delete", *words).exit_code == 0
+        assert run(coordinator, "workload", "delete", *words, "--no-wait").exit_code == 0
     assert [(r.namespace, r.name) for r in coordinator.requests] == [
         ("shop", "web"),
         ("shop", "web"),
@@ -351,8 +351,8 @@ def test_workload_get_names_what_a_workload_waits_for(coordinator: FakeCoordinat
 
 def test_scale_takes_the_number_as_argument_or_option(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.SCALE_WORKLOAD, workload_pb2.ScaleWorkloadResponse())
-    assert run(coordinator, "workload", "scale", "web", "3").exit_code == 0
-    assert run(coordinator, "workload", "scale", "web", "--replicas", "0").exit_code == 0
+    assert run(coordinator, "workload", "scale", "web", "3", "--no-wait").exit_code == 0
+    assert run(coordinator, "workload", "scale", "web", "--replicas", "0", "--no-wait").exit_code == 0
     assert run(coordinator, "workload", "scale", "web").exit_code == 2
     assert [request.replicas for request in coordinator.requests] == [3, 0]
 
@@ -360,7 +360,7 @@ def test_scale_takes_the_number_as_argument_or_option(coordinator: FakeCoordinat
 def test_the_result_is_printed_in_the_requested_format(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse(node=NODE))
     coordinator.answer(rpc_catalog.SCALE_WORKLOAD, workload_pb2.ScaleWorkloadResponse())
-    cordon, scale = ["node", "cordon", "agent-1", "agent-2"], ["workload", "scale", "team-b/web", "2"]
+    cordon, scale = ["node", "cordon", "agent-1", "agent-2"], ["workload", "scale", "team-b/web", "2", "--no-wait"]
     assert run(coordinator, *cordon, "-o", "name").stdout == "node/agent-1\nnode/agent-2\n"
     told = [json.loads(line) for line in run(coordinator, *cordon, "-o", "json").stdout.splitlines()]
     assert [(one["kind"], one["name"]) for one in told] == [("node", "agent-1"), ("node", "agent-2")]
@@ -675,7 +675,7 @@ def test_join_waits_until_the_member_is_a_voter(coordinator: FakeCoordinator) ->
 def test_remove_asks_first(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.LIST_MEMBERS, cluster_pb2.ListMembersResponse())
     coordinator.answer(rpc_catalog.REMOVE_MEMBER, cluster_pb2.RemoveMemberResponse())
-    assert run(coordinator, "cluster", "remove", "coordinator-3", stdin="n\n").exit_code == 130
+    assert run(coordinator, "cluster", "remove", "coordinator-3", stdin="y\n").exit_code == 5
     assert coordinator.requests == []
     assert run(coordinator, "cluster", "remove", "coordinator-3", "--yes").exit_code == 0
 
@@ -873,7 +873,7 @@ def test_replace_explains_and_waits_until_it_is_done(coordinator: FakeCoordinato
 
 def test_a_drain_may_have_a_deadline_and_a_node_may_be_removed(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse(node=node_pb2.Node(phase="DRAINING")))
-    assert run(coordinator, "node", "drain", "agent-1", "--deadline", "10m").exit_code == 0
+    assert run(coordinator, "node", "drain", "agent-1", "--deadline", "10m", "--no-wait").exit_code == 0
     assert coordinator.requests[-1].drain_deadline_s == 600
     assert run(coordinator, "node", "drain", "agent-1", "--deadline", "soon").exit_code == 2
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())

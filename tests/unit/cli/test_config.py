@@ -26,9 +26,9 @@ def test_a_file_is_stored_and_says_who_gets_it(coordinator, tmp_path):
 
     coordinator.answer(rpc_catalog.SET_CONFIG, answer)
     (tmp_path / "a").write_bytes(b"\xff\n")
-    done = run(coordinator, "config", "set", "team/app.conf", "-f", str(tmp_path / "a"))
+    done = run(coordinator, "config", "set", "team/app.conf", "-f", str(tmp_path / "a"), "--no-wait")
     assert done.stdout == "config/team/app.conf set (version 2); rolling out: web\n"
-    run(coordinator, "config", "set", "app.conf", "-f", "-", stdin="x")
+    run(coordinator, "config", "set", "app.conf", "-f", "-", "--no-wait", stdin="x")
     assert asked == [("team", "app.conf", b"\xff\n"), ("default", "app.conf", b"x")]
 
 

@@ -25,7 +25,7 @@ from tests.unit.coordinator.identity.authorizer_fixtures import build, enrol
 
 EVERYDAY = [
     "workload list", "workload list -o json", "workload list -o wide", "workload get web", "workload apply -f web.yaml",
-    "workload scale web 2 --wait", "workload delete web", "workload explain web", "workload logs web",
+    "workload scale web 2 --wait", "workload delete web --no-wait", "workload explain web", "workload logs web",
     "workload rollout status web", "node list", "node get n1", "node describe n1", "node label n1 a=b",
     "node cordon n1", "task list", "task get t1", "task logs t1", "volume list", "volume get data", "secret list",
     "secret set key -f web.yaml", "secret delete key", "config list", "config set conf -f web.yaml", "namespace list",
@@ -62,6 +62,8 @@ def answer_to(method):
     for field in answer.DESCRIPTOR.fields:
         if field.is_repeated and field.message_type and not field.message_type.GetOptions().map_entry:
             getattr(answer, field.name).add()
+    if method.name == "FindRisks":
+        answer.Clear()
     if method.name == "GetRollout":
         answer.outcome.state, answer.outcome.generation = "succeeded", 1
     return answer

@@ -39,7 +39,7 @@ def read(text):
 def test_options_become_a_manifest_and_the_next_command_is_printed():
     done = init("web", "--image", "nginx:1.27", "--port", "80", "--health", "/ok", "-e", "A=no", "-e", "B=1.10=x")
     assert (done.exit_code, done.stdout) == (0, "web.yaml: written\n")
-    assert "cloudless workload apply -f web.yaml --wait" in done.stderr
+    assert "cloudless workload apply -f web.yaml\n" in done.stderr
     made = read(Path("web.yaml").read_text(encoding="utf-8"))
     assert (made.name, made.spec.executor, made.spec.image) == ("web", ExecutorKind.DOCKER, "nginx:1.27")
     assert made.spec.env == {"A": "no", "B": "1.10=x"}

@@ -70,7 +70,7 @@ def test_names_printed_by_a_list_are_accepted_as_arguments(coordinator):
     assert run("node", "get", name, "-o", "name").stdout == "node/node-1\n"
     coordinator.answer(rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse())
     names = run("workload", "list", "-o", "name").stdout.split()
-    assert run("workload", "delete", *names).exit_code == 0
+    assert run("workload", "delete", *names, "--no-wait").exit_code == 0
     deleted = [(r.namespace, r.name) for r in coordinator.requests if "DeleteWorkload" in type(r).__name__]
     assert deleted == [("default", "web"), ("default", "worker"), ("shop", "web")]
     coordinator.answer(rpc_catalog.LIST_MEMBERS, cluster_pb2.ListMembersResponse())
@@ -96,7 +96,7 @@ def test_printed_identities_are_accepted_as_arguments(coordinator):
 def test_workloads_are_deleted_by_their_manifest_though_it_is_no_longer_valid(coordinator, tmp_path):
     coordinator.answer(rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse())
     manifest = "metadata: {name: web}\nspec: {of: before}\n---\nmetadata: {name: api, namespace: shop}\n"
-    assert run("workload", "delete", "-f", "-", "web", stdin=manifest).exit_code == 0
+    assert run("workload", "delete", "-f", "-", "web", "--no-wait", stdin=manifest).exit_code == 0
     assert [(r.namespace, r.name) for r in coordinator.requests] == [("default", "web"), ("shop", "api")]
     assert "metadata.name" in run("workload", "delete", "-f", "-", stdin="metadata: {}").stderr
     assert run("workload", "delete").exit_code == 2
@@ -106,11 +106,11 @@ def test_workloads_are_deleted_by_their_manifest_though_it_is_no_longer_valid(co
 @pytest.mark.parametrize(
     ("words", "method", "response"),
     [
-        (("workload", "delete"), rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse()),
+        (("workload", "delete", "--no-wait"), rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse()),
         (("secret", "delete"), rpc_catalog.DELETE_SECRET, secret_pb2.DeleteSecretResponse()),
         (("volume", "delete", "--yes"), rpc_catalog.DELETE_VOLUME, volume_pb2.DeleteVolumeResponse()),
         (("node", "cordon"), rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse()),
-        (("node", "drain"), rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse()),
+        (("node", "drain", "--no-wait"), rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse()),
         (("node", "remove"), rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse()),
         (("token", "revoke"), rpc_catalog.REVOKE_TOKEN, identity_pb2.RevokeTokenResponse()),
         (("identity", "revoke", "agent"), rpc_catalog.REVOKE_IDENTITY, identity_pb2.RevokeIdentityResponse()),

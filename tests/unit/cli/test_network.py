@@ -123,7 +123,7 @@ def test_apply_prints_addresses_and_keeps_its_one_line_for_scripts(coordinator):
     exposure = pb.Exposure(entries=[{"kind": "url", "address": "https://app.test"}], faults=["no proxy"])
     result = workload_pb2.ApplyResult(namespace="default", name="web", action="created", exposure=exposure)
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, workload_pb2.ApplyWorkloadResponse(results=[result]))
-    said = run(coordinator, "workload", "apply", "-f", "example:ingress")
+    said = run(coordinator, "workload", "apply", "-f", "example:ingress", "--no-wait")
     assert said.stdout == "workload/web created\n"
     assert said.stderr == "  url        https://app.test\n  warning:   no proxy\n"
 

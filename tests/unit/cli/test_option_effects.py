@@ -144,9 +144,16 @@ def test_a_bound_operator_describes_a_node_with_the_tasks_of_their_namespaces(co
 
 
 def test_a_wait_timeout_implies_waiting(coordinator, run):
-    run("workload scale web 2")
+    run("workload rollout status web")
+    assert len(sent(coordinator, rpc_catalog.GET_ROLLOUT)) == 1
+    run("workload rollout status web --wait-timeout 0.1")
+    assert len(sent(coordinator, rpc_catalog.GET_ROLLOUT)) > 2
+
+
+def test_no_wait_overrides_a_wait_timeout(coordinator, run):
+    run("workload scale web 2 --no-wait --wait-timeout 0.1")
     assert sent(coordinator, rpc_catalog.GET_ROLLOUT) == []
-    run("workload scale web 2 --wait-timeout 0.1")
+    run("workload scale web 2")
     assert sent(coordinator, rpc_catalog.GET_ROLLOUT) != []
 
 

@@ -37,7 +37,7 @@ def test_apply_with_wait_reports_progress_and_succeeds(coordinator: FakeCoordina
     steps = iter(
         [
             rollout_of("PROGRESSING", updated=1, active=4, ready=3),
-            rollout_of("AWAITING_PROMOTION", updated=1, active=4, reason="1 new tasks are well"),
+            rollout_of("PAUSED", updated=1, active=4, reason="1 new tasks are well"),
             rollout_of("COMPLETED"),
         ]
     )
@@ -46,7 +46,7 @@ def test_apply_with_wait_reports_progress_and_succeeds(coordinator: FakeCoordina
     assert done.exit_code == 0
     assert "default/web: 3 of 3 ready, 1 updated, 3 old" in done.stderr
     assert "1 new tasks are well" in done.stderr
-    assert "workload/web is rolled out: 3 of 3 ready, 3 updated" in done.stderr
+    assert "workload/web: 3 of 3 ready, 3 updated" in done.stderr
 
 
 def test_of_several_workloads_each_is_waited_for_though_one_fails(coordinator: FakeCoordinator, tmp_path: Any) -> None:
@@ -58,7 +58,7 @@ def test_of_several_workloads_each_is_waited_for_though_one_fails(coordinator: F
     coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: ends[request.name])
     done = run(coordinator, "apply", "-f", str(manifest), "--wait")
     assert done.exit_code == 10
-    assert "workload/b is rolled out" in done.stderr
+    assert "workload/b: 3 of 3 ready" in done.stderr
     assert "no progress for 9 s" in done.stderr
 
 
@@ -201,9 +201,10 @@ def test_status_says_phase_reason_and_counts(coordinator: FakeCoordinator) -> No
 @pytest.mark.parametrize("order", ["pause", "resume", "promote", "undo"])
 def test_orders_reach_the_coordinator(coordinator: FakeCoordinator, order: str) -> None:
     coordinator.answer(rpc_catalog.UPDATE_ROLLOUT, pb.UpdateRolloutResponse())
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, rollout_of("COMPLETED"))
     given = run(coordinator, "rollout", order, "team/web", *(["--to", "4"] if order == "undo" else []))
     assert given.exit_code == 0
-    asked = coordinator.requests[-1]
+    asked = coordinator.requests[0]
     assert (asked.namespace, asked.name) == ("team", "web")
     assert pb.RolloutAction.Name(asked.action) == f"ROLLOUT_ACTION_{order.upper()}"
     assert asked.to_generation == (4 if order == "undo" else 0)
@@ -211,7 +212,7 @@ def test_orders_reach_the_coordinator(coordinator: FakeCoordinator, order: str) 
 
 def test_a_restart_reaches_the_coordinator(coordinator: FakeCoordinator) -> None:
     coordinator.answer(rpc_catalog.UPDATE_ROLLOUT, pb.UpdateRolloutResponse())
-    assert run(coordinator, "restart", "team/web", "--request-id", "r1").exit_code == 0
+    assert run(coordinator, "restart", "team/web", "--request-id", "r1", "--no-wait").exit_code == 0
     asked = coordinator.requests[-1]
     assert (asked.namespace, asked.name, asked.options.request_id) == ("team", "web", "r1")
     assert asked.action == pb.ROLLOUT_ACTION_RESTART

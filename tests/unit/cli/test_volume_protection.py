@@ -37,12 +37,12 @@ def test_protect_prints_the_guarantees_and_reports_success_only_with_a_standby(c
         max_loss_s=84,
     )
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume()])
-    output = run(coordinator, "protect data --failover auto --interval 1m").stdout
+    output = run(coordinator, "protect data --failover auto --interval 1m --no-wait").stdout
     for text in ("About 35 s", "worst case is 84 s", "majority of the coordinators for 15 s", "will be protected"):
         assert text in output
     (request,) = sent(coordinator, rpc.PROTECT_VOLUME)
     assert (request.interval_s, request.HasField("max_lag_s")) == (60, False)
-    document = json.loads(run(coordinator, "protect data --wait -o json").stdout)
+    document = json.loads(run(coordinator, "protect data -o json").stdout)
     assert (document["maxLossS"], document["volumes"][0]["standby"]["state"]) == (84, "READY")
     monkeypatch.setattr(volume_protection, "ERROR_TOLERANCE_S", 0)
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume("BROKEN", "the pool is full")])
@@ -59,14 +59,34 @@ def test_list_and_get_show_the_standby(coordinator):
 
 
 @pytest.mark.parametrize("is_unfenced", [True, False])
-def test_failover_states_the_loss_and_confirms_only_what_it_asked(coordinator, is_unfenced):
+def test_failover_states_the_loss_and_confirms_only_what_it_asked(coordinator, monkeypatch, is_unfenced):
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     answer(coordinator, rpc.FAIL_OVER_VOLUME, volumes=[build_volume()], needs_confirmation=is_unfenced, **FAILOVER)
     prompt = run(coordinator, "failover data", "n\n").stderr
     assert "as of 1970-01-01 00:01:00 UTC" in prompt
     assert ("powered off" in prompt) == is_unfenced
-    assert run(coordinator, "failover data", "y\n").stdout.endswith("is failing over to node h2\n")
+    assert run(coordinator, "failover data --no-wait", "y\n").stdout.endswith("is failing over to node h2\n")
     (request,) = (request for request in sent(coordinator, rpc.FAIL_OVER_VOLUME) if not request.dry_run)
     assert request.host_is_off == is_unfenced
+
+
+@pytest.mark.parametrize(
+    ("is_unfenced", "options", "confirmations"),
+    [
+        (True, "--yes", []),
+        (True, "--host-is-off", []),
+        (True, "--yes --host-is-off", [True]),
+        (False, "--yes", [False]),
+        (True, "--yes --request-id r1", [False]),  # The coordinator rejects this request.
+    ],
+)
+def test_yes_does_not_confirm_that_the_old_host_is_off(coordinator, is_unfenced, options, confirmations):
+    answer(coordinator, rpc.FAIL_OVER_VOLUME, volumes=[build_volume()], needs_confirmation=is_unfenced, **FAILOVER)
+    result = run(coordinator, f"failover data --no-wait {options}")
+    requests = sent(coordinator, rpc.FAIL_OVER_VOLUME)
+    assert [request.host_is_off for request in requests if not request.dry_run] == confirmations
+    assert result.exit_code == (0 if confirmations else 5)
+    assert ("add --host-is-off" in result.stderr) == (is_unfenced and options == "--yes")
 
 
 @pytest.mark.parametrize("phase", ["COMPLETED", "FAILED"])
@@ -75,7 +95,7 @@ def test_failover_waits_for_its_result(coordinator, phase):
     answer(
         coordinator, rpc.LIST_VOLUMES, volumes=[build_volume(switch={"order": "o", "phase": f"SWITCH_PHASE_{phase}"})]
     )
-    assert (run(coordinator, "failover data -y --wait").exit_code == 0) == (phase == "COMPLETED")
+    assert (run(coordinator, "failover data -y").exit_code == 0) == (phase == "COMPLETED")
 
 
 def test_unprotect_asks_first(coordinator):

@@ -51,7 +51,7 @@ def test_data_go_only_after_a_yes(coordinator):
         rpc_catalog.GET_VOLUME, lambda request: volume_pb2.GetVolumeResponse(volume=found[request.namespace])
     )
     for order in ("delete", "release"):
-        assert run(coordinator, "volume", order, "db.data.0").exit_code == 130
+        assert run(coordinator, "volume", order, "db.data.0", stdin="y\n").exit_code == 5
     assert not asked
     done = run(coordinator, "volume", "delete", "team/db.data.0", "--id", "v1", "--yes")
     assert asked == [("team", "db.data.0", "v1")]
@@ -87,8 +87,12 @@ def test_of_a_volume_and_its_copy_the_one_is_deleted_that_was_named(coordinator)
 def test_who_releases_a_network_drive_is_asked_whether_the_node_is_off(coordinator):
     drive = volume_pb2.PersistentVolume(name="db.data.0", node_id="agent-1", state="OFFLINE", drive="/nas/db")
     coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=drive))
-    told = run(coordinator, "volume", "release", "db.data.0")
-    assert (told.exit_code, "Is node agent-1 powered off?" in told.stderr) == (130, True)
+    coordinator.answer(rpc_catalog.RELEASE_VOLUME, volume_pb2.ReleaseVolumeResponse())
+    told = run(coordinator, "volume", "release", "db.data.0", "--yes")
+    assert (told.exit_code, "Is node agent-1 powered off?" in told.stderr) == (5, True)
+    assert "add --host-is-off" in told.stderr
+    assert not any(isinstance(request, volume_pb2.ReleaseVolumeRequest) for request in coordinator.requests)
+    assert run(coordinator, "volume", "release", "db.data.0", "--host-is-off").exit_code == 0
 
 
 def test_a_copy_is_adopted_where_it_is(coordinator):
@@ -99,10 +103,10 @@ def test_a_copy_is_adopted_where_it_is(coordinator):
 
 def test_deleting_a_workload_or_draining_a_node_reports_its_volumes(coordinator):
     coordinator.answer(rpc_catalog.DELETE_WORKLOAD, workload_pb2.DeleteWorkloadResponse(kept_volumes=["db.data.0"]))
-    assert "these volumes are kept: db.data.0" in run(coordinator, "workload", "delete", "db").stderr
+    assert "these volumes are kept: db.data.0" in run(coordinator, "workload", "delete", "db", "--no-wait").stderr
     bound = node_pb2.BoundTask(task_id="db-a", namespace="default", volume="db.data.0")
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse(bound_tasks=[bound]))
-    told = run(coordinator, "node", "drain", "agent-1").stderr
+    told = run(coordinator, "node", "drain", "agent-1", "--no-wait").stderr
     assert "task db-a cannot be moved: the task's volume db.data.0" in told
     assert "cloudless volume move db.data.0 --to NODE" in told
 
@@ -147,7 +151,7 @@ def test_who_empties_or_removes_a_node_is_told_which_tasks_wait_for_its_disk(coo
         "the task that uses volume db.data.0 cannot run, because the volume is still on the drained node. "
         "To start the task, run `cloudless node uncordon agent-1`"
     ) in drained.stderr
-    removed = run(coordinator, "node", "remove", "agent-1")  # a program: it is told, not asked
+    removed = run(coordinator, "node", "remove", "agent-1", "--yes")
     assert (removed.exit_code, "node agent-1 has the only copy of these volumes: db.data.0" in removed.stderr) == (
         0,
         True,
@@ -162,17 +166,18 @@ def test_removing_a_node_names_its_backups_and_its_restorable_volumes(coordinato
     coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, listed)
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[volume]))
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
-    first, second = run(coordinator, "node", "remove", "n1", "n2").stderr.splitlines()
+    first, second = run(coordinator, "node", "remove", "n1", "n2", "--yes").stderr.splitlines()
     assert "node n1 has the current data of these volumes: shop/db" in first
     assert "node n2 stores backups of these volumes: shop/db" in second
 
 
-@pytest.mark.parametrize(("words", "code"), [((), 130), (("--yes",), 0)])
-def test_the_user_is_prompted_before_a_node_with_data_is_removed(coordinator, monkeypatch, words, code):
-    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
+@pytest.mark.parametrize(("terminal", "words", "code"), [(True, (), 130), (False, (), 5), (False, ("--yes",), 0)])
+def test_the_user_is_prompted_before_a_node_with_data_is_removed(coordinator, monkeypatch, terminal, words, code):
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: terminal)
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[DATA]))
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
     assert run(coordinator, "node", "remove", "agent-1", *words).exit_code == code
+    assert any(isinstance(request, node_pb2.RemoveNodeRequest) for request in coordinator.requests) == (code == 0)
 
 
 @pytest.mark.parametrize(
@@ -209,6 +214,7 @@ def test_adopt_asks_at_a_terminal_before_a_copy_replaces_the_current_data(coordi
     current = volume_pb2.PersistentVolume(namespace="default", name="db.data.0", id="new", node_id="agent-1")
     coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=current, copies=[copy]))
     coordinator.answer(rpc_catalog.ADOPT_VOLUME, volume_pb2.AdoptVolumeResponse(volume=copy))
+    assert run(coordinator, "volume", "adopt", "db.data.0").exit_code == 5
     monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     assert run(coordinator, "volume", "adopt", "db.data.0").exit_code == 130
     assert not any(isinstance(request, volume_pb2.AdoptVolumeRequest) for request in coordinator.requests)
@@ -222,7 +228,7 @@ def test_adopt_asks_at_a_terminal_before_a_copy_replaces_the_current_data(coordi
     assert "related volumes db.log.0 are unchanged" in run(coordinator, "volume", "adopt", "db.data.0", "-y").stderr
 
 
-@pytest.mark.parametrize(("terminal", "options", "code"), [(True, (), 130), (True, ("-y",), 0), (False, (), 0)])
+@pytest.mark.parametrize(("terminal", "options", "code"), [(True, (), 130), (True, ("-y",), 0), (False, (), 5)])
 def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
     coordinator, monkeypatch, terminal, options, code
 ):
@@ -232,9 +238,11 @@ def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
 
     tasks = [task("cache", ["/data"]), *(task(name, volume_ids={"image-volumes": name}) for name in ("files", "db"))]
     volumes = [
-        {"id": "files", "namespace": "default", "name": "files.image-volumes.0"},
-        {"id": "db", "database": "MySQL"},
+        {"id": "files", "namespace": "default", "name": "files.image-volumes.0", "has_data": True},
+        {"id": "db", "database": "MySQL", "has_data": True},
     ]
+    movable = workload_pb2.GetWorkloadResponse(workload={"record": {"spec": {"lost_after_s": 60}}})
+    coordinator.answer(rpc_catalog.GET_WORKLOAD, movable)
     coordinator.answer(rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=tasks))
     coordinator.answer(rpc_catalog.GET_NODE, node_pb2.GetNodeResponse(node={"info": {"volumes": volumes}}))
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse())
@@ -267,6 +275,6 @@ def test_a_dry_run_of_a_drain_only_requests_a_prediction(coordinator):
 def test_a_prompt_without_input_suggests_yes(coordinator):
     coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse(volume=DATA))
     result = run(coordinator, "volume", "delete", "db.data.0")
-    assert result.exit_code == 130
-    assert "the input ended before the question was answered" in result.stderr
+    assert result.exit_code == 5
+    assert "there is no terminal to ask" in result.stderr
     assert "--yes" in result.stderr

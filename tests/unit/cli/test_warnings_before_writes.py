@@ -13,7 +13,7 @@ APPLIED = workload_pb2.ApplyWorkloadResponse(results=[{"namespace": "default", "
 
 
 @pytest.mark.parametrize("rejected", [False, True])
-@pytest.mark.parametrize("words", [["apply", "-"], ["scale", "db", "2"]])
+@pytest.mark.parametrize("words", [["apply", "-", "--no-wait"], ["scale", "db", "2", "--no-wait"]])
 def test_a_warning_is_printed_once_whether_or_not_the_write_succeeds(words, rejected):
     coordinator, error = FakeCoordinator(), Conflict("changed meanwhile")
     coordinator.answer(

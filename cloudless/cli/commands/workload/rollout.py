@@ -141,7 +141,9 @@ def undo(name: str, generation: int | None, request_id: str, wait: bool, wait_ti
 @request_id_option
 @wait_options(_WAIT_TIMEOUT_S)
 @accept_option
-def restart(name: str, new_values: bool, accept: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float) -> None:
+def restart(
+    name: str, new_values: bool, accept: tuple[str, ...], request_id: str, wait: bool, wait_timeout: float
+) -> None:
     """Restart workload NAME by replacing all its tasks through a rollout. A finished job runs again."""
     from cloudless.client.operations.workloads.rollouts import restart_workload
 

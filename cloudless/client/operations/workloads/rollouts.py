@@ -112,7 +112,13 @@ def update_rollout(
 
 
 def restart_workload(
-    client: Client, namespace: str, name: str, *, new_values: bool = False, accepted: Collection[str] = (), request_id: str = ""
+    client: Client,
+    namespace: str,
+    name: str,
+    *,
+    new_values: bool = False,
+    accepted: Collection[str] = (),
+    request_id: str = "",
 ) -> Workload:
     """Start a rollout that replaces all tasks of a workload.
 

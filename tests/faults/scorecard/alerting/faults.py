@@ -50,7 +50,7 @@ def fail_acme_order(project: Project) -> Iterator[float]:
     with Webhook(GATEWAY, port=80), project.deploying() as started_s:
         yield started_s
     project.testbed.dns.hold(project.domain, "A", *project.testbed.addresses)
-    project.cli("certificate", "renew", project.domain)
+    project.cli("certificate", "renew", project.domain, "--no-wait")
 
 
 @contextmanager
@@ -120,7 +120,7 @@ def block_backup_target(project: Project) -> Iterator[float]:
     project.cli("backup", "verify", "data", "--wait")
     with _rejecting_connections(port):
         started_s = time.monotonic()
-        project.cli("backup", "run", "data")
+        project.cli("backup", "run", "data", "--no-wait")
         yield started_s
     project.cli("backup", "run", "data", "--wait")
 

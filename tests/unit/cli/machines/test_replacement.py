@@ -52,8 +52,8 @@ def world(new_world):
     return new_world()
 
 
-def add(options, stdin=None):
-    return CliRunner().invoke(cli, ["node", "add", *options.split(), "root@new"], input=stdin)
+def add(options, stdin=None, *, yes=True):
+    return CliRunner().invoke(cli, ["node", "add", *options.split(), *["--yes"] * yes, "root@new"], input=stdin)
 
 
 def assert_replaced(world, name):
@@ -315,3 +315,8 @@ def test_a_replacement_behind_nat_gets_its_own_public_address(world, ssh_address
     ssh_addresses["root@new"] = ["11.0.0.4"]
     assert add("--replace --old-name h1 --release-volumes").exit_code == 0
     assert world.nodes[name].spec.labels["cloudless.io/public-address"] == "11.0.0.4"
+
+
+def test_a_script_must_confirm_the_replacement(world):
+    result = add("--replace --release-volumes", yes=False)
+    assert (result.exit_code, "add --yes" in result.stderr, world.changes) == (5, True, [])

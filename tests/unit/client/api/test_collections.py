@@ -233,7 +233,7 @@ def test_an_empty_namespace_does_not_redirect_a_change_to_the_default_namespace(
     answer_apply(coordinator)
     with cloudless.connect(coordinators=coordinator.address, namespace="staging") as cluster:
         cluster.secrets.delete("key", namespace="")
-        cluster.images.delete("web", namespace="")
+        cluster.images.delete("web", namespace="", force=True)
         cluster.secrets.list(namespace="")
         assert [request.namespace for request in coordinator.requests] == ["staging", "staging", ""]
         cluster.workloads.apply(build_manifest("web"), namespace="")
@@ -290,3 +290,15 @@ def test_an_event_subject_is_qualified_as_in_the_cli(cluster, coordinator, subje
 def test_an_event_subject_without_a_kind_or_name_is_rejected(cluster, method, subject):
     with pytest.raises(InvalidSpec, match="KIND/NAME"):
         getattr(cluster.events, method)(subject=subject)
+
+
+def test_an_image_that_a_backup_needs_is_deleted_only_with_force(coordinator):
+    image = {"name": "web:1", "needed_by_backups": ["backup 01234567 of volume data"]}
+    coordinator.answer(rpc.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[image]))
+    coordinator.answer(rpc.DELETE_ARTIFACT, artifact_pb2.DeleteArtifactResponse())
+    with cloudless.connect(coordinators=coordinator.address) as cluster:
+        with pytest.raises(Conflict, match="backup 01234567"):
+            cluster.images.delete("web:1")
+        assert not any(isinstance(request, artifact_pb2.DeleteArtifactRequest) for request in coordinator.requests)
+        cluster.images.delete("web:1", force=True)
+    assert isinstance(coordinator.requests[-1], artifact_pb2.DeleteArtifactRequest)

@@ -10,7 +10,6 @@ from click.testing import CliRunner
 
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.agent.coordinators.artifacts import ArtifactReporter
-from cloudless.cli.commands import artifacts
 from cloudless.cli.main import cli
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import COUNT_MAX, list_artifacts, require_pushable
@@ -133,7 +132,10 @@ async def test_prune_honors_the_namespace_from_the_environment_as_its_help_state
 
 
 @pytest.mark.parametrize(("answer", "remaining"), [("y\n", 2), ("n\n", 4), ("", 4)])
-async def test_prune_lists_the_images_and_deletes_them_only_after_confirmation(pipeline, answer, remaining):
+async def test_prune_lists_the_images_and_deletes_them_only_after_confirmation(
+    pipeline, monkeypatch, answer, remaining
+):
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     result = await prune(pipeline, stdin=answer)
     assert "shop:c1 in namespace default" in result.stderr
     assert "Permanently delete 2 images" in result.stderr
@@ -146,6 +148,7 @@ async def test_an_image_that_is_pushed_again_during_the_prompt_is_kept(pipeline,
     def push_while_the_user_reads(*_, **__):
         asyncio.run_coroutine_threadsafe(pipeline.cluster.put(*build_entry("shop:c1")), loop).result()
 
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     monkeypatch.setattr(click, "confirm", push_while_the_user_reads)
     result = await prune(pipeline)
     assert "image shop:c1 in namespace default was not deleted" in result.stderr
@@ -170,16 +173,17 @@ async def test_an_agent_receives_the_referenced_registry_images_only_from_a_reac
         (True, ["shop:c1"], "y\n", True, True),
         (True, ["shop:c1", "--yes"], "", False, True),
         (True, ["shop:c2"], "", False, True),
-        (False, ["shop:c1"], "", False, True),
+        (False, ["shop:c1"], "y\n", True, False),
+        (False, ["shop:c2"], "", False, True),
     ],
 )
-async def test_delete_names_the_backups_that_need_an_image_and_asks_in_a_terminal(
+async def test_delete_names_the_backups_that_need_an_image_and_asks_first(
     pipeline, monkeypatch, is_terminal, arguments, answer, is_asked, is_deleted
 ):
     snapshots = (VolumeSnapshot(id="0123456789", images={"shop:c1": "digest-shop:c1"}),)
     repository = BackupRepository(id="b1", namespace="default", volume="data", target="s3", snapshots=snapshots)
     await pipeline.cluster.put(keys.backup_repository("default", "b1"), repository)
-    monkeypatch.setattr(artifacts, "is_interactive", lambda: is_terminal)
+    monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: is_terminal)
     command = ["--coordinator", pipeline.address, "image", "delete", *arguments]
     result = await asyncio.to_thread(CliRunner().invoke, cli, command, input=answer)
     assert ("backup 01234567 of volume data in s3" in result.stderr) == is_asked
