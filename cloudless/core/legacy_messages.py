@@ -61,5 +61,10 @@ def parse_folder_warning(message: str) -> str:
     return "; ".join(part for part in message.split("; ") if KEPT_FILES_MARKER in part)
 
 
+def reports_drill(problem: str) -> bool:
+    """Recognize the problem with which a coordinator before 0.15 reports that its cluster is a recovery drill."""
+    return problem.startswith("this cluster is a recovery drill")
+
+
 def strip_start_marker(message: str) -> str:
     return message.removeprefix(NOT_STARTED_MARKER)

@@ -38,6 +38,7 @@ from cloudless.offline.member_rebuild import (
     new_token,
     rebuild_dir,
     reset_rebuild_dir,
+    resume_dns_updates,
 )
 from cloudless.ports import Store
 
@@ -63,7 +64,8 @@ class RestoreTarget:
     """The data directory, node ID and peer URL of the coordinator that a backup is restored to.
 
     `identity_dir` is the directory for its keys and certificates. If it is None, they are stored in the data directory.
-    With `new_authorities`, the coordinator gets new CAs instead of those in the backup.
+    With `new_authorities`, the coordinator gets new CAs instead of those in the backup. With `resumes_dns`, it updates
+    DNS records without waiting for `cluster resume`.
     """
 
     data_dir: Path
@@ -71,6 +73,7 @@ class RestoreTarget:
     peer_url: str
     identity_dir: Path | None = None
     new_authorities: bool = False
+    resumes_dns: bool = False
 
 
 async def restore_backup(
@@ -140,6 +143,8 @@ async def _restore(
     async def edit_state(store: Store) -> None:
         if detach is not None:
             await detach(store)
+        if target.resumes_dns:
+            await resume_dns_updates(store)
         if target.new_authorities and (original := Vault(staging_dir).load()):
             await replace_authorities(store, original, Vault(identity_dir))
 

@@ -22,6 +22,7 @@ from __future__ import annotations
 import json
 import secrets
 import shutil
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -34,6 +35,7 @@ from cloudless.adapters.host.durable_files import write_durably
 from cloudless.core import keys
 from cloudless.core.model import BackupRepository, DnsZone, NodeInfo, Record, VolumeRecord, VolumeStandby
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS
+from cloudless.core.network.public_dns.zone_catalog import claim
 from cloudless.core.volumes.restore_state import find_restore, mark_failed
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
 from cloudless.core.volumes.volume_lookup import find_move
@@ -172,6 +174,16 @@ async def invalidate_outdated_records(store: Store) -> None:
     await rewrite_records(store, keys.Kind.DNS_ZONE_STATUS.declaration.prefix, lambda _, record: None)
     # A session may have been revoked, and a link may have been used.
     await rewrite_records(store, keys.CONSOLE_SESSIONS, lambda _, record: None)
+
+
+async def resume_dns_updates(store: Store) -> None:
+    """Let the rebuilt cluster take over its DNS zones, as `cluster resume` does."""
+
+    def resume(_: keys.Key, zone: Record) -> Record:
+        assert isinstance(zone, DnsZone)
+        return replace(claim(zone, time.time_ns() // 1_000_000), paused=False)
+
+    await rewrite_records(store, keys.Kind.DNS_ZONE.declaration.prefix, resume)
 
 
 def _invalidate(record: Record) -> Record:

@@ -36,7 +36,15 @@ from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.etcdutl import find_etcdutl
 from cloudless.etcd.upgrade_paths import check_snapshot
 from cloudless.offline.backup_verification import check_appended_hash, require_free_space
-from cloudless.offline.member_rebuild import RebuildPlan, build_member, find_ready, finish, new_token, reset_rebuild_dir
+from cloudless.offline.member_rebuild import (
+    RebuildPlan,
+    build_member,
+    find_ready,
+    finish,
+    new_token,
+    reset_rebuild_dir,
+    resume_dns_updates,
+)
 from cloudless.offline.temporary_etcd import run_temporary_etcd
 
 
@@ -92,10 +100,10 @@ def inspect_survivor(datadir: DataDir) -> SurvivorInfo:
 
 
 async def rebuild_from_survivor(
-    datadir: DataDir, info: SurvivorInfo, peer_url: str, binary: EtcdBinary
+    datadir: DataDir, info: SurvivorInfo, peer_url: str, binary: EtcdBinary, *, resumes_dns: bool = False
 ) -> RecoveryResult:
     """Rebuild a single-member etcd cluster from a surviving coordinator's data directory. The new member uses
-    `peer_url`.
+    `peer_url`. With `resumes_dns`, the cluster updates DNS records without waiting for `cluster resume`.
 
     The caller must hold the lock on the directory. Raises RecoveryRefused, ToolMissing, InsufficientDiskSpace or
     BackupError, in which case the directory is unchanged.
@@ -122,7 +130,7 @@ async def rebuild_from_survivor(
             supersedes=(*marker.supersedes, marker.cluster_id),
             addresses=dict(info.addresses),
         )
-        await build_member(datadir, snapshot, rebuilt, binary, tool)
+        await build_member(datadir, snapshot, rebuilt, binary, tool, resume_dns_updates if resumes_dns else None)
     except BaseException:
         if find_ready(datadir) is None:
             shutil.rmtree(work_dir, ignore_errors=True)

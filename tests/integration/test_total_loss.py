@@ -4,13 +4,15 @@ import asyncio
 import json
 import shutil
 import time
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.adapters.pki.identity_dir import IdentityDir
 from cloudless.cli.local_admin.state_restore import fetch_state, restore_state
+from cloudless.cli.machines import host_setup
 from cloudless.cli.machines.recovery_source import read_source
 from cloudless.client.operations.backups.recovery import complete_recovery
 from cloudless.client.operations.backups.volumes.targets import set_target
@@ -86,7 +88,7 @@ def start_from_backup(cluster, source, binary):
     cluster.wait_ready()
 
 
-def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_target(tmp_path, binary):
+def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_target(tmp_path, binary, monkeypatch):
     with declare_cluster(tmp_path / "old", binary) as original, declare_cluster(tmp_path / "new", binary) as drill:
         original.found_together()
         original.start(COORDINATOR, AGENT)
@@ -121,7 +123,10 @@ def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_targe
         assert "cluster resume" in run_cli(drill, "backup", "run", "db.data.0").text
         assert (list_files(tmp_path / "copy"), original.task_pids(AGENT)) == (files, pids)
 
-        must(run_cli(drill, "cluster", "resume", "-y"))
+        assert run_cli(drill, "cluster", "resume").code == 5
+        assert "automation-paused" in run_cli(drill, "status", "-o", "json").text
+        monkeypatch.setattr(host_setup, "ask_to_resume", lambda: True)
+        host_setup.finish_recovery(Mock(output="table", client=lambda: nullcontext(drill.client())), source)
         assert "were not paused" in must(run_cli(drill, "cluster", "resume", "-y"))
 
 

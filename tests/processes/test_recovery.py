@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
@@ -18,7 +19,11 @@ from cloudless.adapters.etcd_process.raft_progress import LogProgress
 from cloudless.adapters.etcd_process.supervisor import MemberSupervisor
 from cloudless.adapters.etcd_process.wal import last_index
 from cloudless.adapters.etcd_process.wal_recovery import crc32c, find_log_end
+from cloudless.adapters.pki.cluster_key_store import generate_key_material
+from cloudless.cli.main import cli
+from cloudless.cli.options import confirmation
 from cloudless.core import keys
+from cloudless.core.model import DnsZone
 from cloudless.errors import CommitUncertain, RecoveryRefused
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.offline.etcdutl import REVISION_BUMP
@@ -26,9 +31,11 @@ from cloudless.offline.member_rebuild import RebuildPlan, find_ready, finish, re
 from cloudless.offline.quorum_recovery import inspect_survivor, rebuild_from_survivor
 from cloudless.offline.temporary_etcd import run_temporary_etcd
 from cloudless.ports import Get, GetResult, Put, Txn
+from cloudless.rpc.codec import decode_record
 from tests.free_ports import free_ports
 from tests.integration.etcd_fixture import build_config, freeze, until
 from tests.processes.etcd_client import open_admin, open_store
+from tests.processes.state_backup import back_up
 from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
@@ -211,3 +218,30 @@ def test_the_checksum_is_castagnolis() -> None:
 
 def test_no_log_has_no_end(tmp_path: Path) -> None:
     assert find_log_end(tmp_path) is None
+
+
+@pytest.mark.parametrize("command", ["recover", "snapshot restore"])
+@pytest.mark.parametrize(("answer", "is_paused"), [(None, True), ("n\n", True), ("y\n", False)])
+async def test_dns_updates_resume_only_if_a_user_confirms_that_the_original_is_gone(
+    binary, datadirs, tmp_path, monkeypatch, command, answer, is_paused
+):
+    zone_key = keys.dns_zone("example.com")
+    records = {zone_key: DnsZone(name="example.com")}
+    await back_up(generate_key_material("shop", 1), records, binary, datadirs, tmp_path, monkeypatch)
+    monkeypatch.setattr(confirmation, "is_interactive", lambda: answer is not None)
+    monkeypatch.setattr("cloudless.cli.local_admin.etcd_binary.find_etcd", lambda: binary)
+    monkeypatch.setenv("CLOUDLESS_CONFIG", str(tmp_path / "config"))
+    if command == "recover":
+        datadir, arguments = datadirs("c1"), "--yes"
+        mark(datadir, "c1")
+        datadir.unlock()
+    else:
+        datadir, arguments = DataDir(tmp_path / "new"), f"{tmp_path}/backup --node-id c1 --no-tls"
+    line = f"cluster {command} {arguments} --data-dir {datadir.path} --raft-address 127.0.0.1:1"
+    result = await asyncio.to_thread(CliRunner().invoke, cli, line, input=answer)
+    assert result.exit_code == 0, (result.output, result.exception)
+    assert ("run `cloudless cluster resume`" in result.stdout) == is_paused
+    async with run_temporary_etcd(binary, datadir.etcd_dir, name="c1") as store:
+        (stored,) = (await store.read_page(zone_key)).kvs
+    zone = decode_record(keys.parse(zone_key), stored.value)
+    assert (zone.paused, zone.claimed_at_ms == 0) == (is_paused, is_paused)

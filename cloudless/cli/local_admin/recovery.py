@@ -146,7 +146,7 @@ def plan_recovery(
     )
 
 
-async def run_recovery(prospect: RecoveryPlan, binary: EtcdBinary) -> RecoveryOutcome:
+async def run_recovery(prospect: RecoveryPlan, binary: EtcdBinary, *, resumes_dns: bool) -> RecoveryOutcome:
     """Stop the local coordinator if it is running, and rebuild its etcd member from its data directory. The old data is
     kept.
 
@@ -156,7 +156,8 @@ async def run_recovery(prospect: RecoveryPlan, binary: EtcdBinary) -> RecoveryOu
     stopped = await _lock(datadir, prospect.running_pid)
     try:
         # Inspect the data again, because the coordinator may have written to it before it stopped.
-        recovered = await rebuild_from_survivor(datadir, inspect_survivor(datadir), prospect.peer_url, binary)
+        survivor = inspect_survivor(datadir)
+        recovered = await rebuild_from_survivor(datadir, survivor, prospect.peer_url, binary, resumes_dns=resumes_dns)
         return RecoveryOutcome(recovered, prospect.running_pid if stopped else 0)
     finally:
         datadir.unlock()

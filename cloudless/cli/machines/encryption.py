@@ -1,54 +1,75 @@
-"""Turn on or test the encryption between nodes after hosts have been installed."""
+"""Turn on or test the encryption between nodes while hosts are installed.
+
+A command that gives a cluster its second node fails unless the traffic is encrypted, or an admin has turned encryption
+off. Existing clusters with several nodes keep their setting.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from ipaddress import ip_address
+from collections.abc import Collection
 
 import click
 
 from cloudless.cli.options.client_options import Options
 from cloudless.client.operations.network.encryption import wait_for_encryption
 from cloudless.client.operations.network.settings import NetworkChanges, configure_network, get_network
-from cloudless.core.model.network.encryption import ON, TESTING
+from cloudless.core.model.network.encryption import OFF, ON
 from cloudless.errors import Conflict, MethodNotAllowed, WaitTimeout
+from cloudless.rpc.v1.objects_pb2 import NetworkEncryption
 
-_ON_COMMAND = "`cloudless network set --encryption on`"
+_HINT = "remove the cause and run the same command again; or, to send the traffic as plain text, add --encryption off"
 
 
-def encrypt_new_cluster(options: Options) -> None:
-    """Turn encryption on, unless an admin has turned it off. A failure only prints a warning."""
-    with options.client() as client:
-        setting = get_network(client).settings.encryption
-        if setting.state not in ("", TESTING) and not setting.error:
-            return
-        try:
-            configure_network(client, NetworkChanges(encryption=ON))
-            wait_for_encryption(client, ON)
-        except (Conflict, WaitTimeout) as error:
-            click.echo(
-                f"warning: {error.message}. Traffic between hosts is plain text until you run {_ON_COMMAND}", err=True
-            )
+def encrypt_new_cluster(options: Options, host_count: int) -> None:
+    """Turn encryption on, unless an admin has turned it off. A single host has no traffic that needs it."""
+    if _is_turned_off(options):
+        return
+    try:
+        switch_encryption(options, ON)
+    except (Conflict, WaitTimeout) as error:
+        if host_count > 1:
+            raise
+        click.echo(f"note: {error.message}. You need encryption only when you add a second host.", err=True)
+
+
+def is_encrypted_by_growth(options: Options, nodes: Collection[str], joining: Collection[str]) -> bool:
+    return len(nodes) < 2 <= len({*nodes, *joining}) and not _is_turned_off(options)
+
+
+def encrypt_before_growth(options: Options, nodes: Collection[str], joining: Collection[str]) -> None:
+    """Turn encryption on before the second node joins, so that running tasks never send plain text to that node."""
+    if is_encrypted_by_growth(options, nodes, joining):
+        switch_encryption(options, ON)
+
+
+def switch_encryption(options: Options, state: str) -> None:
+    """Raise Conflict or WaitTimeout if a node cannot switch."""
+    try:
+        with options.client() as client:
+            configure_network(client, NetworkChanges(encryption=state))
+            wait_for_encryption(client, state)
+    except (Conflict, WaitTimeout) as error:
+        if state == ON:
+            error.hint = _HINT
+        raise
 
 
 def require_working_tunnels(options: Options) -> None:
     """Raise Conflict or WaitTimeout if encryption is on and a tunnel does not work."""
-    if _is_on(options):
+    if _read_setting(options).state == ON:
         with options.client() as client:
             wait_for_encryption(client, ON)
 
 
-def list_plain_text_warnings(options: Options, addresses: Iterable[str]) -> list[str]:
-    if not any(ip_address(address).is_global for address in addresses) or _is_on(options):
-        return []
-    return [
-        f"the hosts use public addresses, and the traffic between your containers is not encrypted; run {_ON_COMMAND}"
-    ]
+def _is_turned_off(options: Options) -> bool:
+    """A failed test of the tunnels also stores the state "off", but with its error."""
+    setting = _read_setting(options)
+    return setting.state == OFF and not setting.error
 
 
-def _is_on(options: Options) -> bool:
+def _read_setting(options: Options) -> NetworkEncryption:
     try:
         with options.client() as client:
-            return get_network(client).settings.encryption.state == ON
-    except MethodNotAllowed:
-        return False
+            return get_network(client).settings.encryption
+    except MethodNotAllowed:  # These coordinators cannot encrypt.
+        return NetworkEncryption(state=OFF)

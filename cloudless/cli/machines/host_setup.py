@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 
-from cloudless.cli.machines.encryption import encrypt_new_cluster, require_working_tunnels
+from cloudless.cli.interaction.resume_prompts import ask_to_resume
+from cloudless.cli.machines import encryption
 from cloudless.cli.machines.preparation.plan import RestorePlan
 from cloudless.cli.machines.preparation.workflow import Preparation
 from cloudless.cli.machines.provisioner import Provisioner
@@ -17,10 +19,13 @@ from cloudless.cli.machines.recovery_source import check_source, read_source
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.ssh import Ssh, create_socket_dir, read_options, require_ssh
 from cloudless.cli.machines.ssh_targets import remember_targets
+from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.new_hosts import NewHostArguments
-from cloudless.cli.output.recovery_report import show_report
-from cloudless.client.operations.backups.recovery import complete_recovery
+from cloudless.cli.output.recovery_report import show_objects, show_outcome
+from cloudless.client.operations.backups.recovery import complete_recovery, resume_automation
+from cloudless.core.model.network.encryption import OFF
 from cloudless.errors import StartupError
+from cloudless.offline.state_repositories import RecoverySource
 
 
 @contextmanager
@@ -36,17 +41,33 @@ def open_machines(targets: Iterable[str], ssh_options: Sequence[str]) -> Iterato
                 machine.ssh.close()
 
 
-def add_hosts(provisioner: Provisioner, preparation: Preparation | None) -> Sequence[Machine]:
-    """Install the hosts and return them. The error of a failed host is stored in its `Machine`."""
+def add_hosts(provisioner: Provisioner, preparation: Preparation | None, requested: str = "") -> Sequence[Machine]:
+    """Install the hosts and return them. The error of a failed host is stored in its `Machine`.
+
+    `requested` is the value of `--encryption`. By default, a restored cluster keeps its setting.
+    """
+    is_restore = isinstance(provisioner, RecoveryProvisioner)
+
+    def creates_cluster() -> bool:
+        return not is_restore and bool(preparation and preparation.plan and preparation.plan.creates_cluster)
+
+    def encrypt_before_growth(nodes: Collection[str], joining: Collection[str]) -> None:
+        if requested != OFF and not is_restore and not creates_cluster():
+            encryption.encrypt_before_growth(provisioner.options, nodes, joining)
+
+    provisioner.before_joining = encrypt_before_growth
     if preparation is None:
         provisioner.run()
     machines = preparation.provision(provisioner) if preparation else provisioner.machines
     if not all(machine.error for machine in machines):
         remember_targets(provisioner.options, machines)
     if not any(machine.error for machine in machines):
-        require_working_tunnels(provisioner.options)
-        if preparation and preparation.plan and preparation.plan.creates_cluster and not preparation.restore:
-            encrypt_new_cluster(provisioner.options)
+        if requested:
+            encryption.switch_encryption(provisioner.options, requested)
+        elif creates_cluster():
+            encryption.encrypt_new_cluster(provisioner.options, len(machines))
+        else:
+            encryption.require_working_tunnels(provisioner.options)
     return machines
 
 
@@ -74,7 +95,20 @@ def recover_cluster(hosts: Provisioner, preparation: Preparation | None, url: st
             at_ms=args.at_ms,
         )
     provisioner = RecoveryProvisioner(options, hosts.request, hosts.machines, source=source, drill=args.drill)
-    require_all_added(add_hosts(provisioner, preparation), preparation)
+    require_all_added(add_hosts(provisioner, preparation, args.encryption), preparation)
+    finish_recovery(options, source)
+
+
+def finish_recovery(options: Options, source: RecoverySource) -> None:
+    """Recover the data, and resume the cluster if the user confirms that the original cluster is gone."""
     with options.client() as client:
-        report = complete_recovery(client, source.target, source.credentials, source.recovery_key, source.at_ms)
-    show_report(options, report)
+        recover = partial(complete_recovery, client, source.target, source.credentials, source.recovery_key)
+        report = recover(source.at_ms)
+        show_objects(options, report)
+        if report.automation_paused and not report.drill and ask_to_resume():
+            resume_automation(client)
+            report.automation_paused = False
+            if any(entry.kind == "workload" and not entry.recovered for entry in report.objects):
+                report = recover(source.at_ms)  # Writers to network drives start only now.
+                show_objects(options, report)
+    show_outcome(options, report)

@@ -19,7 +19,7 @@ idempotent and skips completed steps when it runs again.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -54,6 +54,7 @@ class Provisioner:
 
     `host_requests` overrides `request` for individual SSH targets. `service_range` applies to a new cluster.
     `client_addresses` holds the API address of each coordinator whose own address this machine cannot reach.
+    `before_joining` receives the names of the cluster's nodes and of the nodes that are about to join.
     """
 
     options: Options
@@ -64,6 +65,7 @@ class Provisioner:
     service_range: str = ""
     client_addresses: Mapping[str, str] = field(default_factory=dict)
     stores_public_addresses: bool = True
+    before_joining: Callable[[Collection[str], Collection[str]], None] | None = None
 
     @cached_property
     def bundle(self) -> Bundle:
@@ -109,12 +111,19 @@ class Provisioner:
         if first is not None:
             self._bootstrap(first)
             self._store_public_addresses([first], public_addresses)
+        self._announce_joining_nodes()
         self._upgrade_all(existing)
         _run_concurrently([machine for machine in new if machine is not first], self._join)
         self._store_public_addresses([machine for machine in self.machines if machine is not first], public_addresses)
         if self.client_addresses and self.membership is not None:
             self.membership = query_membership(self.options)  # The response lists the new coordinators.
             self._remember_client_addresses(self.machines)
+
+    def _announce_joining_nodes(self) -> None:
+        usable = (machine for machine in self.machines if not machine.error)
+        joining = [machine.id for machine in usable if AGENT in self._get_request(machine).roles]
+        if self.before_joining and self.membership is not None:
+            self.before_joining(self.membership.nodes.keys(), joining)
 
     def _get_request(self, machine: Machine) -> ProvisionRequest:
         return self.host_requests.get(machine.ssh.target, self.request)

@@ -11,12 +11,12 @@ from typing import Any
 import click
 
 from cloudless.cli.options import confirmation
-from cloudless.cli.options.volume_backups import parse_time_ms
+from cloudless.cli.options.volume_backups import select_time_ms
 
 
 def _parse_time(context: click.Context, option: click.Parameter, text: str | None) -> int:
     """Return the last millisecond of a second, so that the printed time selects the same backups again."""
-    return 0 if text is None else parse_time_ms(text, int(time.time()) * 1000 + 999)
+    return 0 if text is None or context.resilient_parsing else select_time_ms(text, int(time.time()) * 1000 + 999)
 
 
 _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
@@ -41,6 +41,13 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         is_flag=True,
         help="With --restore, practice the recovery: tasks get no outbound access, and your context stays selected.",
     ),
+    click.option(
+        "--encryption",
+        type=click.Choice(["on", "off"]),
+        callback=lambda context, option, value: value or "",
+        help="Turn the cluster's WireGuard encryption on or off. Default: on for a new cluster or a second node, and "
+        "otherwise unchanged.",
+    ),
     click.option("--name", default="", metavar="ID", help="Node ID of a single host. Default: the host name."),
     click.option(
         "--set",
@@ -62,6 +69,7 @@ class NewHostArguments:
     key_file: Path | None
     at_ms: int
     drill: bool
+    encryption: str
     name: str
     settings: tuple[str, ...]
 

@@ -10,6 +10,7 @@ from cloudless.cli.output.formats import show_fields, show_list, show_plain
 from cloudless.cli.output.object_views import COORDINATORS, now_ms
 from cloudless.cli.output.problem_views import format_problems, format_unmatched_silences
 from cloudless.cli.output.serialization import to_plain
+from cloudless.client.operations.cluster.binding_id import read_binding_id
 from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, GetStatusResponse
 from cloudless.rpc.v1.objects_pb2 import CoordinatorRecord
 
@@ -32,7 +33,7 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
                 ("health", _describe_health(response)),
                 ("problems", _describe_problems(options, response)),
                 ("silences", "\n".join(format_unmatched_silences(response.silences))),
-                ("cluster", header.cluster_id),
+                ("cluster", read_binding_id(response)),
                 ("leader", leader),
                 (
                     "nodes",

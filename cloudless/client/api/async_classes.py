@@ -225,14 +225,15 @@ class AsyncCompose:
                 or `False` for a new project.
             recreate: Replace the tasks even if nothing has changed.
             remove_orphans: Remove the services that are no longer in the Compose files.
-            assume_yes: Continue where the CLI would ask for confirmation, which accepts every kind of risk.
+            assume_yes: Has no effect, because only `accept` confirms a risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
-                nothing else. `False` keeps the values in the cluster. Default: a replacement needs `assume_yes`.
+                nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
             accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
-            Conflict: The deployment needs `assume_yes`, would endanger data, or conflicts with another project.
+            Conflict: The deployment has a risk that is not in `accept`, would endanger data, or conflicts with another
+                project.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
@@ -345,6 +346,7 @@ class AsyncCompose:
         run_jobs: bool = False,
         same_project: bool = False,
         assume_yes: bool = False,
+        accept: Sequence[str] = (),
         timeout: float = 600.0,
     ) -> ComposeRollback:
         """Restore all services of an earlier release, and wait until they are running.
@@ -356,13 +358,13 @@ class AsyncCompose:
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
-            assume_yes: Continue if a service would start on a different or empty volume, or if a writable folder cannot
-                be restored.
+            assume_yes: Has no effect, because only `accept` confirms a risk.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `empty-volume`.
 
         Raises:
             NotFound: The release does not exist.
-            Conflict: The rollback needs `assume_yes`, a part of the release is no longer available, or the newest
-                release is itself a rollback and `to` is not set.
+            Conflict: The rollback has a risk that is not in `accept`, a part of the release is no longer available, or
+                the newest release is itself a rollback and `to` is not set.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
@@ -375,6 +377,7 @@ class AsyncCompose:
                 run_jobs=run_jobs,
                 same_project=same_project,
                 assume_yes=assume_yes,
+                accept=accept,
                 timeout=timeout,
             )
         )

@@ -83,14 +83,15 @@ class Compose(SessionBound):
                 or `False` for a new project.
             recreate: Replace the tasks even if nothing has changed.
             remove_orphans: Remove the services that are no longer in the Compose files.
-            assume_yes: Continue where the CLI would ask for confirmation, which accepts every kind of risk.
+            assume_yes: Has no effect, because only `accept` confirms a risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
-                nothing else. `False` keeps the values in the cluster. Default: a replacement needs `assume_yes`.
+                nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
             accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
-            Conflict: The deployment needs `assume_yes`, would endanger data, or conflicts with another project.
+            Conflict: The deployment has a risk that is not in `accept`, would endanger data, or conflicts with another
+                project.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
@@ -140,6 +141,7 @@ class Compose(SessionBound):
         selection = ServiceSelection(services=_to_names("services", services), build=build, bind_mounts=bind_mounts)
         with self._session.operation() as client:
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
+            choice.is_read_only = True
             deployment = Deployment(client, choice, selection, Hooks())
             steps, workloads, port_conflict = dry_run_deployment(deployment)
             if port_conflict:
@@ -218,6 +220,7 @@ class Compose(SessionBound):
         run_jobs: bool = False,
         same_project: bool = False,
         assume_yes: bool = False,
+        accept: Sequence[str] = (),
         timeout: float = 600.0,
     ) -> ComposeRollback:
         """Restore all services of an earlier release, and wait until they are running.
@@ -229,26 +232,28 @@ class Compose(SessionBound):
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
-            assume_yes: Continue if a service would start on a different or empty volume, or if a writable folder cannot
-                be restored.
+            assume_yes: Has no effect, because only `accept` confirms a risk.
+            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `empty-volume`.
 
         Raises:
             NotFound: The release does not exist.
-            Conflict: The rollback needs `assume_yes`, a part of the release is no longer available, or the newest
-                release is itself a rollback and `to` is not set.
+            Conflict: The rollback has a risk that is not in `accept`, a part of the release is no longer available, or
+                the newest release is itself a rollback and `to` is not set.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
         from cloudless.client.compose.hooks import Hooks
         from cloudless.client.compose.identity.project_name_conflicts import open_project
         from cloudless.client.compose.releases.rollback import RollbackOptions, roll_back_project
+        from cloudless.core.compose.safeguards.risk import parse_kinds
 
         if to is not None and not 0 < to < 2**63:
             raise InvalidSpec(
                 [FieldViolation("to", "must be a release number")], hint="call `history` to list the releases"
             )
+        accepted = parse_kinds(_to_names("accept", accept))
         options = RollbackOptions(
-            timeout_s=timeout, release=to or 0, run_jobs=run_jobs, dry_run=dry_run, assume_yes=assume_yes
+            timeout_s=timeout, release=to or 0, run_jobs=run_jobs, dry_run=dry_run, accepted_risks=accepted
         )
         with self._session.operation() as client:
             choice = replace(self._select_deployed(name, namespace), same_project=same_project)
@@ -269,7 +274,7 @@ class Compose(SessionBound):
         from cloudless.client.compose.status import list_statuses, read_project
 
         with self._session.operation() as client:
-            deployed = read_project(client, self._select_deployed(name, namespace))
+            deployed = read_project(client, replace(self._select_deployed(name, namespace), is_read_only=True))
             return tuple(map(_to_service, list_statuses(client, deployed.namespace, deployed.select(()).values())))
 
     def logs(
@@ -294,7 +299,7 @@ class Compose(SessionBound):
         from cloudless.client.compose.status import read_project
 
         def open_lines(client: Client) -> Iterator[ComposeLogLine]:
-            deployed = read_project(client, self._select_deployed(name, namespace))
+            deployed = read_project(client, replace(self._select_deployed(name, namespace), is_read_only=True))
             requests = {
                 service: build_request(
                     namespace=deployed.namespace,

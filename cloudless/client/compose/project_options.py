@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from cloudless.errors import UserError
+from cloudless.errors import Conflict, UserError
 
 if TYPE_CHECKING:
     from cloudless.core.compose.project import Project
@@ -23,7 +23,8 @@ class ProjectOptions:
     `load_project`. `update_secrets` is True to replace the cluster's secrets, False to keep them, or None to ask.
     `preview` selects a preview by name. Only the commands that deploy it fetch its `preview_record`.
     `accepted_risks` are the values of `--accept`. `announce` receives the cluster ID and a description of the project
-    from `verify_target`, which also sets `is_verified`.
+    from `verify_target`, which also sets `is_verified`. `confirm_drill` receives the error for a mix-up of a cluster
+    and its recovery drill, and returns if the user confirms the target. A command that `is_read_only` may read a drill.
     """
 
     files: tuple[str, ...] = ()
@@ -40,6 +41,8 @@ class ProjectOptions:
     update_secrets: bool | None = None
     accepted_risks: tuple[str, ...] = ()
     announce: Callable[[str, str], None] | None = None
+    confirm_drill: Callable[[Conflict], None] | None = None
+    is_read_only: bool = False
     is_verified: bool = False
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     read_stdin: Callable[[int], bytes] | None = None

@@ -23,7 +23,7 @@ class ClusterRecord(Record):
     minor version, such as "1.4", whose features may be used (see `core.versions`). It can only increase.
     `common_ports_freed` means that all coordinators must use the uncommon ports (`core.cluster.seeds.common_ports`). It
     is never reset. `automation_paused` is set in a cluster that was restored from a backup target. Until an admin
-    resets it, the cluster runs no schedules, backups, pruning or notifications, because the original cluster may still
+    resets it, the cluster runs no schedules, backups, pruning or heartbeats, because the original cluster may still
     exist. `restored_from` is the name of that target, and `restored_state_at_ms` is the time of the backup. No task
     starts while the cluster is still `recovering` its artifacts and volumes. A `drill` stays paused and isolates its
     tasks.

@@ -120,9 +120,9 @@ def _list_backup_gaps(view: View, namespace: str, now_ms: int) -> Iterator[str]:
 def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
     destinations = list_destinations(view)
     working = [other for other in destinations if not status_of(view, other.name).last_error]
-    if is_paused(view):
-        yield "notifications are paused until you run `cloudless cluster resume`"
-    elif all(other.heartbeat for other in destinations):
+    if paused := [other.name for other in destinations if is_paused(view, other)]:
+        yield f"nothing is sent to {', '.join(paused)}, because the cluster was restored; see `cloudless status`"
+    if all(other.heartbeat for other in destinations):
         yield f"problems send no notification; run `cloudless protect {namespace} --notify URL`"
     elif all(other.heartbeat for other in working):
         yield "notifications cannot be delivered; see `cloudless notify list`"

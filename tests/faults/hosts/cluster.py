@@ -166,7 +166,8 @@ class HostCluster:
         for host in self.hosts.values():
             host.run(f"docker import {BUSYBOX_ARCHIVE} {IMAGE}")
         targets = [f"root@{host.address}" for host in self.hosts.values()]
-        self.cli("node", "add", "--new-cluster", "--with-agent", *SSH_OPTIONS, *targets)
+        plain_text = ["--encryption=off"] if self._source == ROOT else []  # Earlier releases do not encrypt here.
+        self.cli("node", "add", "--new-cluster", "--with-agent", *plain_text, *SSH_OPTIONS, *targets)
         with ThreadPoolExecutor() as pool:
             list(pool.map(Host.power_off, self.hosts.values()))
 

@@ -37,7 +37,7 @@ _LAZY = {
     ),
     "resume": (
         "cloudless.cli.commands.cluster.resume:resume",
-        "Resume schedules, backups and notifications after a recovery.",
+        "Resume backups, schedules and DNS updates after a recovery.",
     ),
     "free-ports": (
         "cloudless.cli.commands.cluster.free_ports:free_ports",

@@ -36,7 +36,8 @@ def create(yes: bool, address: str, ssh_option: tuple[str, ...], **params: Any) 
     Each server needs Linux with systemd, Python 3.11 or newer, and a root login or passwordless sudo.
 
     With --restore, an S3 target needs AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and usually AWS_ENDPOINT_URL in the
-    environment, and an SFTP target needs SFTP_KEY_FILE.
+    environment, and an SFTP target needs SFTP_KEY_FILE. Backups and schedules resume once you confirm that the
+    original cluster is gone, in a terminal or with `cloudless cluster resume`. --yes does not confirm that.
     """
     from cloudless.cli.install.options import read_settings
     from cloudless.cli.machines import host_setup
@@ -61,12 +62,14 @@ def create(yes: bool, address: str, ssh_option: tuple[str, ...], **params: Any) 
         first_admin=get_local_user_name(),
     )
     read_settings(args.settings, request.roles)
-    preparation = Preparation(options=options, access=SshAccess(), assume_yes=yes, dry_run=args.dry_run)
+    preparation = Preparation(
+        options=options, access=SshAccess(), assume_yes=yes, dry_run=args.dry_run, encryption=args.encryption
+    )
     with host_setup.open_machines(args.hosts, ssh_option) as machines:
         provisioner = Provisioner(options, request, machines)
         if args.restore:
             return host_setup.recover_cluster(provisioner, preparation, args.restore, args)
-        host_setup.require_all_added(host_setup.add_hosts(provisioner, preparation), preparation)
+        host_setup.require_all_added(host_setup.add_hosts(provisioner, preparation, args.encryption), preparation)
     assert preparation.plan is not None
     summary = f"The cluster is ready on {', '.join(machine.id for machine in machines)} (context {options.context})."
     show_result(options, summary, {"dryRun": False, "context": options.context, **build_document(preparation.plan)})

@@ -1,7 +1,7 @@
 """The `cluster recover` command, which rebuilds a cluster that has permanently lost quorum. It uses the data on this
 host.
 
-The command inspects the cluster, prints its findings and its plan, and asks for confirmation once. It never deletes the
+The command inspects the cluster, prints its findings and its plan, and asks for confirmation. It never deletes the
 old data.
 """
 
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.operating_system import require_linux
 from cloudless.cli.options.unsupported_options import cluster_wide, text_only
@@ -71,6 +71,7 @@ def recover(
     require_linux("recovering a data directory", hint="run the command on the host of a surviving coordinator")
     import asyncio
 
+    from cloudless.cli.interaction.resume_prompts import ask_to_resume_dns, show_dns_pause
     from cloudless.cli.local_admin.etcd_binary import find_etcd
     from cloudless.cli.local_admin.recovery import finish_interrupted, is_interrupted, plan_recovery, run_recovery
     from cloudless.errors import RecoveryRefused
@@ -90,10 +91,12 @@ def recover(
     _print_plan(plan, insist)
     if only_plan:
         return
-    if not yes:
-        click.confirm("\nContinue?", abort=True)
-    outcome = asyncio.run(run_recovery(plan, find_etcd()))
+    confirm_plan("Recover the cluster?", yes=yes)
+    resumes_dns = ask_to_resume_dns()
+    outcome = asyncio.run(run_recovery(plan, find_etcd(), resumes_dns=resumes_dns))
     _print_outcome(plan, outcome)
+    if not resumes_dns:
+        show_dns_pause()
 
 
 def _print_plan(plan: RecoveryPlan, insist: bool) -> None:

@@ -1,10 +1,10 @@
-"""The `cluster resume` command, which ends the pause after a recovery from a backup target."""
+"""The `cluster resume` command, which ends the pause after a recovery."""
 
 from __future__ import annotations
 
 import click
 
-from cloudless.cli.options.confirmation import yes_option
+from cloudless.cli.options.confirmation import confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 
@@ -14,19 +14,18 @@ from cloudless.cli.options.unsupported_options import cluster_wide, no_names
 @cluster_wide
 @no_names
 def resume(yes: bool) -> None:
-    """Resume schedules, backups and notifications after a recovery.
+    """Resume backups, schedules and DNS updates after a recovery.
 
-    A cluster that was created with `node add --restore` does not run scheduled jobs, send notifications, or write to
-    backup targets and network drives. Resume it only if the original cluster no longer exists, and never in a drill.
+    A recovery stays paused unless you have confirmed in a terminal that the original cluster is permanently shut down.
+    Run this command once it is. It also succeeds if nothing is paused.
     """
+    from cloudless.cli.interaction.resume_prompts import RESUME_QUESTION
     from cloudless.cli.output.formats import show_result
     from cloudless.client.operations.backups.recovery import resume_automation
 
     options = current()
+    confirm_plan(RESUME_QUESTION, yes=yes)
     with options.client() as client:
-        if not yes:
-            click.echo("This cluster will run scheduled jobs, and write to and prune the backup targets.", err=True)
-            click.confirm("Is the original cluster permanently shut down?", abort=True, err=True)
         was_paused = resume_automation(client)
     state = "are resumed" if was_paused else "were not paused"
-    show_result(options, f"schedules, backups, pruning and notifications {state}", {"wasPaused": was_paused})
+    show_result(options, f"backups, schedules, heartbeats and DNS updates {state}", {"wasPaused": was_paused})

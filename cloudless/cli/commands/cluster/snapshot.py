@@ -257,7 +257,9 @@ def restore(
     coordinators as new members. No options are needed if the coordinator's CLOUDLESS_* settings are in the environment.
     """
     import asyncio
+    from dataclasses import replace
 
+    from cloudless.cli.interaction.resume_prompts import ask_to_resume_dns, show_dns_pause
     from cloudless.cli.local_admin.etcd_binary import find_etcd
     from cloudless.cli.local_admin.restore_target import build_restore_target
     from cloudless.cli.options.backup_key import read_decryption_key
@@ -266,6 +268,7 @@ def restore(
 
     target = build_restore_target(data_dir, node_id, raft_address, "https" if tls else "http", identity_dir)
     secret = read_decryption_key(key_file, read_backup_header(file).sealing.encrypted)
+    target = replace(target, resumes_dns=ask_to_resume_dns())
     result = asyncio.run(restore_backup(file, secret, target, find_etcd(), prove=not quick))
     click.echo(
         f"Restored cluster {result.manifest.cluster_id} (revision {result.manifest.revision}) to {data_dir}. "
@@ -287,6 +290,8 @@ def restore(
     ]
     for number, step in enumerate(steps, 1):
         click.echo(f"  {number}. {step}")
+    if not target.resumes_dns:
+        show_dns_pause()
 
 
 @snapshot.command("prune", cls=Command)

@@ -10,7 +10,7 @@ import click
 from click.core import ParameterSource
 
 from cloudless.cli.commands.compose.docker_options import build_ignored_options, parse_docker_arguments
-from cloudless.cli.compose.target_line import print_target
+from cloudless.cli.compose.target_line import confirm_drill, print_target
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.compose_project import build_project_options, get_selection
 from cloudless.cli.options.durations import Duration
@@ -29,6 +29,7 @@ DEFAULT_WAIT_TIMEOUT_S = 600.0
 _STOP_TIMEOUT_MAX_S = 3600
 _ANNOUNCED_COMMANDS = frozenset("build cp down kill plan pull restart rm rollback run start stop up".split())
 """The commands that start by naming their cluster, project and files."""
+_READ_ONLY_COMMANDS = frozenset("config convert history images logs plan port ps stats top".split())
 
 
 class ComposeCommand(Command):
@@ -56,6 +57,8 @@ class ProjectCommand(ComposeCommand):
         selection.namespace = ctx.ensure_object(Options).namespace
         if self.name in _ANNOUNCED_COMMANDS:
             selection.announce = print_target
+        selection.confirm_drill = confirm_drill
+        selection.is_read_only = self.name in _READ_ONLY_COMMANDS or bool(ctx.params.get("dry_run"))
         try:
             if not selection.preview:
                 return super().invoke(ctx)

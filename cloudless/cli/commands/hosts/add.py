@@ -107,7 +107,8 @@ def add(**params: Any) -> None:
 
     --restore requires --new-cluster and empty hosts, and implies --with-agent. An S3 target needs AWS_ACCESS_KEY_ID,
     AWS_SECRET_ACCESS_KEY and usually AWS_ENDPOINT_URL in the environment, and an SFTP target needs SFTP_KEY_FILE.
-    Schedules, backups and notifications stay paused until you run `cloudless cluster resume`.
+    Backups and schedules resume once you confirm that the original cluster is gone, in a terminal or with
+    `cloudless cluster resume`.
 
     With --replace, the host takes the place of a permanently lost host, and the lost host can no longer rejoin.
     The command fails while the old host is running or rebooting, and asks before it gives up a volume.
@@ -128,7 +129,7 @@ def add(**params: Any) -> None:
         elif args.restore:
             recover_cluster(provisioner, preparation, args.restore, args)
         else:
-            _add_hosts(provisioner, preparation)
+            _add_hosts(provisioner, preparation, args.encryption)
 
 
 def _validate_host_options(args: _Arguments) -> None:
@@ -149,6 +150,8 @@ def _validate_replacement_options(args: _Arguments) -> None:
         raise click.UsageError("--old-name, --release-volumes, --keep-volumes and --force require --replace")
     if args.replace and (len(args.unique_hosts) > 1 or args.new_cluster):
         raise click.UsageError("--replace replaces one host at a time, and cannot be combined with --new-cluster")
+    if args.replace and args.encryption:
+        raise click.UsageError("--encryption cannot be combined with --replace; use `cloudless network set`")
     if args.release_volumes and args.keep_volumes:
         raise click.UsageError("specify either --release-volumes or --keep-volumes")
 
@@ -203,15 +206,16 @@ def _build_preparation(args: _Arguments) -> Preparation | None:
         dry_run=args.dry_run,
         is_optional=not is_requested,
         selects_roles=not (args.agent_only or args.adds_coordinators),
+        encryption=args.encryption,
     )
 
 
-def _add_hosts(provisioner: Provisioner, preparation: Preparation | None) -> None:
+def _add_hosts(provisioner: Provisioner, preparation: Preparation | None, encryption: str) -> None:
     from cloudless.cli.machines.host_setup import add_hosts, require_all_added
     from cloudless.cli.machines.remote_install import AGENT
     from cloudless.cli.output.formats import show_done
 
-    machines = add_hosts(provisioner, preparation)
+    machines = add_hosts(provisioner, preparation, encryption)
     kind = "node" if provisioner.request.role == AGENT else provisioner.request.role
     for machine in machines:
         if machine.error is None:

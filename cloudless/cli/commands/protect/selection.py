@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.cli.compose.target_line import print_target
+from cloudless.cli.compose.target_line import confirm_drill, print_target
 from cloudless.cli.options.global_options import current, given_options
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.errors import UserError
@@ -17,7 +17,12 @@ def select_namespace(project: str | None, *, is_change: bool = True) -> str:
     from cloudless.core.compose.names import to_object_name
     from cloudless.core.name_patterns import NAME_PATTERN
 
-    selection = ProjectOptions(namespace=given_options().namespace, announce=print_target if is_change else None)
+    selection = ProjectOptions(
+        namespace=given_options().namespace,
+        announce=print_target if is_change else None,
+        confirm_drill=confirm_drill,
+        is_read_only=not is_change,
+    )
     if project and not given_options().namespace_option:
         selection.name = project
         selection.namespace = project if NAME_PATTERN.fullmatch(project) else to_object_name(project)

@@ -87,12 +87,13 @@ class RestorePlan:
 
 @dataclass(kw_only=True)
 class Plan:
-    """The first host of a new cluster bootstraps it. `service_range` is empty if the range stays as it is."""
+    """The first host of a new cluster bootstraps it. `service_range` and `encryption` are empty if they stay."""
 
     hosts: list[HostPlan]
     creates_cluster: bool = False
     restore: RestorePlan | None = None
     service_range: str = ""
+    encryption: str = ""
     warnings: list[str] = field(default_factory=list)
 
     @property

@@ -12,6 +12,7 @@ from cloudless.cli.machines.preparation.connectivity import format_ports
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan, RestorePlan
 from cloudless.cli.machines.remote_install import COORDINATOR
 from cloudless.core.backups.recovery.outcomes import format_time
+from cloudless.core.model.network.encryption import ON
 from cloudless.core.network.kernel.firewall import UFW
 
 
@@ -95,9 +96,11 @@ def _describe_restore(restore: RestorePlan) -> Iterator[str]:
     if restore.volume_times_ms:
         yield "    (a damaged or unconfirmed backup is skipped; the final report lists the backups that were used)"
     yield "  start the workloads"
-    yield "  pause schedules, backups and notifications"
     if restore.drill:
         yield "  drill: block the outbound access of tasks, and keep your context selected"
+        yield "  make no backups, run no schedules and send no notifications"
+    else:
+        yield "  pause backups, schedules and DNS updates until you confirm that the original cluster is gone"
 
 
 def _describe_cluster(plan: Plan) -> Iterator[str]:
@@ -107,8 +110,10 @@ def _describe_cluster(plan: Plan) -> Iterator[str]:
         yield "The public ports serve your sites, the cluster's API and the sign-in of new users and hosts."
     if any(host.firewall.name == UFW and host.ports.web for host in plan.joining):
         yield "Unlike with Docker, ufw also applies to published ports. `cloudless up` prints the rule that opens one."
-    if plan.creates_cluster and not plan.restore:
+    if plan.encryption == ON:
         yield "WireGuard is installed if it is missing, and encrypts the traffic between the hosts."
+    elif plan.encryption:
+        yield "Encryption is turned off, so the traffic between all hosts is plain text."
     if plan.service_range:
         yield f"Service addresses use {plan.service_range}, because the default range overlaps a route of a host."
     if any(COORDINATOR in host.new_roles for host in plan.hosts) and len(plan.coordinators) >= 3:

@@ -10,7 +10,7 @@ import click
 
 from cloudless import __version__
 from cloudless.cli.machines.cluster_hosts import ClusterHosts, open_cluster_hosts
-from cloudless.cli.machines.encryption import list_plain_text_warnings
+from cloudless.cli.machines.encryption import is_encrypted_by_growth
 from cloudless.cli.machines.membership import Membership, query_membership
 from cloudless.cli.machines.preparation.addresses import select_ranges
 from cloudless.cli.machines.preparation.execution import prepare_hosts
@@ -31,6 +31,7 @@ from cloudless.cli.output.formats import show_plain
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.network.settings import get_network
 from cloudless.client.operations.polling import wait_for
+from cloudless.core.model.network.encryption import ON
 from cloudless.errors import CloudlessError
 
 VOTERS_TIMEOUT_S = 120.0
@@ -42,6 +43,7 @@ class Preparation:
 
     `is_optional` means that the user has not requested it: if it is declined or impossible, the hosts are added as they
     are. `selects_roles` lets the plan choose the coordinators. A dry run exits after it has shown the plan.
+    `encryption` is the value of `--encryption`.
     """
 
     options: Options
@@ -50,6 +52,7 @@ class Preparation:
     dry_run: bool = False
     is_optional: bool = False
     selects_roles: bool = True
+    encryption: str = ""
     restore: RestorePlan | None = None
     plan: Plan | None = None
     is_declined: bool = False
@@ -122,9 +125,9 @@ class Preparation:
         complete_plan(plan, membership)
         if membership is not None:
             select_ranges(plan, self._get_service_range())
-            plan.warnings += list_plain_text_warnings(self.options, [host.address for host in plan.joining])
         elif AGENT not in hosts[0].installed_roles:
             select_ranges(plan, "")
+        plan.encryption = self.encryption or (ON if self._encrypts_by_default(plan, membership) else "")
         if plan.restore and plan.service_range:
             plan.warnings.append(
                 "the default service range overlaps a route of a host. If the restored cluster uses that range, run "
@@ -132,6 +135,12 @@ class Preparation:
             )
             plan.service_range = ""
         return plan
+
+    def _encrypts_by_default(self, plan: Plan, membership: Membership | None) -> bool:
+        if membership is None:
+            return not plan.restore
+        joining = [host.name for host in plan.joining if AGENT in host.roles]
+        return is_encrypted_by_growth(self.options, membership.nodes, joining)
 
     def _plan_new_cluster(self, plan: Plan, request: ProvisionRequest) -> None:
         first, *others = plan.hosts
@@ -183,7 +192,7 @@ class Preparation:
             raise click.exceptions.Exit
         show_plan(self.plan)
         if self.is_optional:
-            if not click.confirm("Apply this plan? If you answer no, only cloudless is installed", None, err=True):
+            if not confirmation.offer("Apply this plan? If you answer no, only cloudless is installed", default=None):
                 self.plan = None
                 self.is_declined = True
         elif question or not confirmation.is_interactive():  # A replacement asks its own question.

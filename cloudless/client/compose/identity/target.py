@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 from cloudless.client.compose.project_options import ProjectOptions
+from cloudless.client.operations.cluster.binding_id import read_binding_id
+from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_STATUS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.compose.project import Project
-from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
+from cloudless.core.compose.safeguards.cluster_binding import (
+    find_drill_mismatch,
+    is_drill_id,
+    require_bound_cluster_or_drill,
+)
+from cloudless.errors import Conflict
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 
 
@@ -18,11 +25,23 @@ def verify_target(client: Client, choice: ProjectOptions, project: Project | Non
     local = project or choice.find_outline()
     bindings = local.inputs.bindings if local else ()
     if bindings or choice.announce:
-        cluster_id = client.call(GET_STATUS, GetStatusRequest()).header.cluster_id
+        binding_id = read_binding_id(client.call(GET_STATUS, GetStatusRequest()))
         if choice.announce:
-            choice.announce(cluster_id, _describe_project(choice, project))
-        require_bound_cluster(bindings, cluster_id)
+            choice.announce(binding_id, _describe_project(choice, project))
+        require_bound_cluster_or_drill(bindings, binding_id)
+        if mismatch := find_drill_mismatch(bindings, binding_id):
+            _review_mismatch(choice, mismatch, binding_id)
     choice.is_verified = True
+
+
+def _review_mismatch(choice: ProjectOptions, mismatch: Conflict, binding_id: str) -> None:
+    """Reading the real cluster instead of the drill needs a confirmation, because a failed drill would seem to pass."""
+    if choice.is_read_only and is_drill_id(binding_id):
+        warn(mismatch.message)
+    elif choice.confirm_drill:
+        choice.confirm_drill(mismatch)
+    else:
+        raise mismatch
 
 
 def _describe_project(choice: ProjectOptions, project: Project | None) -> str:

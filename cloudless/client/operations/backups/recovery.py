@@ -54,7 +54,7 @@ def _follow_recovery(client: Client, request: pb.CompleteRecoveryRequest) -> pb.
 
 
 def resume_automation(client: Client) -> bool:
-    """Resume schedules, backups, pruning and notifications. Return whether they were paused."""
+    """Resume backups, schedules, heartbeats and DNS updates. Return whether they were paused."""
     try:
         return client.call(RESUME_AUTOMATION, pb.ResumeAutomationRequest()).was_paused
     except MethodNotAllowed:  # Coordinators before version 0.9 never pause.

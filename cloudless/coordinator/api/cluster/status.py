@@ -18,6 +18,7 @@ from cloudless.coordinator.identity.state_checksum_masking import format_digest
 from cloudless.coordinator.monitoring.problems.messages import to_messages, to_silence_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.coordinator.state.cluster_state_replica import STALE_S
+from cloudless.core.backups.drill_isolation import is_drill
 from cloudless.core.backups.state import find_status
 from cloudless.core.model import BackupStatus, NodePhase
 from cloudless.core.monitoring.problem_groups.arrangement import truncate_problems
@@ -76,6 +77,7 @@ class ClusterHandlers:
         unavailable = self._access.replica.staleness_s > STALE_S
         return pb.GetStatusResponse(
             header=header,
+            drill=is_drill(machine),
             health="unavailable" if unavailable else ("degraded" if degrading else "ok"),
             cluster_problems=to_messages(shown),
             silences=to_silence_messages(silences, shown),

@@ -11,10 +11,12 @@ from cloudless.coordinator.api.compose_plan.observation import observe_volumes
 from cloudless.coordinator.api.compose_plan.volume_search import VolumeSearch
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.core.backups.drill_isolation import is_drill
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.releases.history import find_deployed_source, list_removed_services
 from cloudless.core.compose.releases.services import get_service_name, list_services
+from cloudless.core.compose.safeguards.cluster_binding import build_binding_id
 from cloudless.core.compose.safeguards.data_locations import Location
 from cloudless.core.compose.safeguards.database_facts import DatabaseRisk
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
@@ -22,6 +24,7 @@ from cloudless.core.compose.safeguards.hidden_data import list_searched_location
 from cloudless.core.manifest import WorkloadManifest, redact_record
 from cloudless.core.model import ReleaseSource
 from cloudless.core.state import View
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
 from cloudless.rpc.volume_search import build_queries, read_has_files
 
@@ -50,7 +53,12 @@ def collect_facts(
         services=list(desired.conversion.manifests),
         previous={get_service_name(record): record for record in records},
         last_source=find_deployed_source(view, namespace) or ReleaseSource(),
-        cluster_id=view.cluster.id if view.cluster else "",
+        cluster_id=build_binding_id(view.cluster.id if view.cluster else "", is_drill=is_drill(view)),
+        restores={
+            stored.record.name: stored.record.restore
+            for stored in list_stored_volumes(view, namespace)
+            if stored.record.restore
+        },
     )
 
 

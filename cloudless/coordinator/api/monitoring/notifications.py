@@ -88,10 +88,10 @@ class NotificationHandlers:
     async def TestDestination(self, request: pb.TestDestinationRequest, context: Any) -> pb.TestDestinationResponse:
         view = await self._access.read_view(request.read, context)
         destination = get_destination(view, request.name)
-        if is_paused(view):
+        if is_paused(view, destination):
             raise Conflict(
-                "notifications are paused, because this cluster was restored from a backup",
-                hint="run `cloudless status` to see how to resume them",
+                f"destination {destination.name} is paused, because this cluster was restored from a backup",
+                hint="run `cloudless status` to see whether you can resume the cluster",
             )
         url, origin = decrypt_destination_url(self._issuer, destination), describe_origin(view, self._access.own_id)
         message = None if destination.heartbeat else build_test_message(destination.name, origin)
@@ -161,5 +161,5 @@ def _to_message(view: View, destination: NotificationDestination) -> pb.Destinat
         created_at_ms=destination.created_at_ms,
         last_sent_at_ms=status.last_sent_at_ms,
         last_error=status.last_error,
-        paused=is_paused(view),
+        paused=is_paused(view, destination),
     )

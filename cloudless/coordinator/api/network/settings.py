@@ -15,7 +15,8 @@ from cloudless.core.network.encryption.switching import plan_request
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
 from cloudless.core.network.settings_validation import check_network, count_services
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, require_level, revision_of
+from cloudless.core.state.cluster_view import View, feature_level_of, require_level, revision_of
+from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
@@ -50,7 +51,9 @@ class NetworkSettingsHandlers:
         check_revision(revision, request.options, "the network configuration")
         if request.encryption or request.rotate_keys:
             encryption = plan_request(view, request.encryption, rotate_keys=request.rotate_keys)
-            updates |= {"encryption": encryption} if encryption != encryption_of(view) else {}
+            # A stored "off" differs from the default, because it keeps a second node from turning encryption on.
+            if encryption != encryption_of(view) or has_reached(feature_level_of(view), feature_gates.SAFE_DEFAULTS):
+                updates["encryption"] = encryption
         desired = replace(existing, **updates)
         if problems := check_network(view, existing, desired) or _validate_acme_roots(request.acme_roots):
             raise InvalidSpec(problems)

@@ -62,7 +62,7 @@ class DeliveryLoop:
             if destination != self._destination:
                 self._destination, self._next_attempt_s, self._failures = destination, 0.0, 0
             self._sender.update(self._dependencies.observe(), self._clock.monotonic_s())
-            if is_paused(self._view):
+            if is_paused(self._view, destination):
                 self._planner = NotificationPlanner()
             else:
                 self._merge_stored_status()

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core.backups.drill_isolation import is_drill
 from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.project_workloads import require_no_foreign_workload
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.problem_locations import describe_problem, find_cause
-from cloudless.core.compose.safeguards.cluster_binding import require_bound_cluster
+from cloudless.core.compose.safeguards.cluster_binding import build_binding_id, require_bound_cluster
 from cloudless.core.compose.self_contained.inputs_and_outputs import SourceViolation
 from cloudless.core.state.cluster_view import View
 from cloudless.errors import Conflict, FieldViolation, UserError
@@ -17,8 +18,9 @@ from cloudless.errors import Conflict, FieldViolation, UserError
 
 def find_conflicts(view: View, desired: DesiredProject) -> Iterator[SourceViolation]:
     """Find the conflicts for which the CLI refuses to open a project, before it applies the safeguards."""
+    binding_id = build_binding_id(view.cluster.id if view.cluster else "", is_drill=is_drill(view))
     try:
-        require_bound_cluster(desired.project.inputs.bindings, view.cluster.id if view.cluster else "")
+        require_bound_cluster(desired.project.inputs.bindings, binding_id)
     except Conflict as error:
         yield SourceViolation(error.message, hint="deploy the project to its own cluster, or correct the ID")
     try:

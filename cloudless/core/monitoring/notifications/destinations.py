@@ -35,8 +35,13 @@ def status_of(view: View, name: str) -> NotificationStatus:
     return find_record(view, NotificationStatus, name) or NotificationStatus()
 
 
-def is_paused(view: View) -> bool:
-    return view.cluster is not None and view.cluster.automation_paused
+def is_paused(view: View, destination: NotificationDestination) -> bool:
+    """A drill sends nothing. A recovered cluster sends heartbeats only after it has been resumed.
+
+    Earlier heartbeats would report an unfinished recovery as healthy, and hide an outage of the original cluster.
+    """
+    cluster = view.cluster
+    return cluster is not None and (cluster.drill or (cluster.automation_paused and destination.heartbeat))
 
 
 def check_destination(name: str, url: str, *, heartbeat: bool) -> None:

@@ -325,14 +325,19 @@ class NotificationPlanner:
     def _select_reminders(self, now_ms: int) -> dict[str, ProblemGroup]:
         remaining_ms = {
             # The absolute value prevents a timestamp from a wrong clock from suppressing reminders.
-            key: (WARNING_REMINDER_MS if group.severity == WARNING else REMINDER_MS)
-            - abs(now_ms - self._notified[self._incident_keys[key]].notified_at_ms)
+            key: _select_reminder_ms(group) - abs(now_ms - self._notified[self._incident_keys[key]].notified_at_ms)
             for key, group in self._groups.items()
             if key in self._incident_keys and not group.root.silenced_until_ms
         }
         if all(time_ms > 0 for time_ms in remaining_ms.values()):
             return {}
         return {key: self._groups[key] for key, time_ms in remaining_ms.items() if time_ms <= REMINDER_WINDOW_MS}
+
+
+def _select_reminder_ms(group: ProblemGroup) -> int:
+    """A paused cluster is only a warning, but it must not run for a week without backups."""
+    is_urgent = group.severity != WARNING or group.root.kind == "automation-paused"
+    return REMINDER_MS if is_urgent else WARNING_REMINDER_MS
 
 
 def _include_in_outage(group: ProblemGroup, waiting: Sequence[ProblemGroup]) -> ProblemGroup:

@@ -34,7 +34,7 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
             "recovery-unfinished",
             "",
             "no task starts until the images and volumes have been restored from the backup target",
-            "If `cloudless node add --restore` was interrupted, run the same command again.",
+            "If the command with `--restore` was interrupted, run the same command again.",
         )
     elif is_drill(view):
         yield build_problem(
@@ -48,8 +48,8 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
         yield build_problem(
             "automation-paused",
             "",
-            "schedules, backups, pruning and notifications are paused, because the cluster was restored from a backup",
-            "If the original cluster no longer exists, run `cloudless cluster resume`. Do not resume in a drill.",
+            "the recovery is not finished: backups, schedules, heartbeats and DNS updates are paused",
+            "Make sure that the original cluster is permanently shut down, and run `cloudless cluster resume`.",
         )
     if not restricted and not catalog.is_paused(view):
         yield from _find_unfinished_replacement(view, now_ms)

@@ -18,7 +18,7 @@ from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
-from cloudless.errors import BackupError, Conflict
+from cloudless.errors import BackupError, Conflict, WaitTimeout
 from cloudless.offline.target_restore import DownloadedState
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.network_pb2 import GetNetworkResponse
@@ -80,6 +80,10 @@ class Servers:
         machine.inspect(host.name, ())
         return machine
 
+    def install(self, installation):
+        installation._announce_joining_nodes()
+        self.installation = installation
+
     def list_new_coordinators(self):
         return sorted(name for name, request in self.installation.host_requests.items() if request.role != "agent")
 
@@ -96,7 +100,7 @@ def servers(tmp_path, monkeypatch):
     monkeypatch.setattr(connectivity, "find_ssh_host", lambda machine: "")
     monkeypatch.setattr(probe, "find_route", Mock(__name__="find_route", return_value=[]))
     monkeypatch.setattr(probe, "_measure_round_trip", lambda at, _: servers.measure([at])[0])
-    monkeypatch.setattr(provisioner.Provisioner, "install_hosts", lambda self: setattr(servers, "installation", self))
+    monkeypatch.setattr(provisioner.Provisioner, "install_hosts", lambda self: servers.install(self))
     monkeypatch.setattr(provisioner, "query_membership", servers.query_membership)
     monkeypatch.setattr(workflow, "query_membership", servers.query_membership)
     monkeypatch.setattr(workflow, "open_cluster_hosts", lambda *_: nullcontext(cluster))
@@ -125,12 +129,59 @@ def test_a_new_cluster_has_one_or_three_coordinators(servers, hosts, coordinator
     assert all("docker.io" in servers.changes[name] for name in hosts.split())
 
 
-def test_a_new_cluster_is_encrypted_if_possible_unless_an_admin_has_turned_that_off(servers):
+def list_switches():
+    return [call.args[1].encryption for call in encryption.configure_network.call_args_list]
+
+
+def test_a_single_server_does_not_need_wireguard(servers):
     encryption.wait_for_encryption.side_effect = Conflict("wg is missing")
-    assert "wg is missing. Traffic between hosts is plain text" in run("cluster create -y h1").stderr
+    assert "note: wg is missing" in run("cluster create -y h1").stderr
+    run("cluster create -y h1 --encryption on", fails=True)
+
+
+@pytest.mark.parametrize(("option", "state"), [("", "on"), ("--encryption off", "off")])
+@pytest.mark.parametrize("error", [Conflict, WaitTimeout])
+def test_a_new_cluster_fails_without_encryption_and_the_command_can_be_repeated(servers, error, option, state):
+    encryption.wait_for_encryption.side_effect = [error("allow UDP port 31900"), None]
+    output = run("cluster create -y h1 h2", fails=True).stderr
+    assert all(text in output for text in ("allow UDP port 31900", "same command again", "--encryption off"))
+    servers.add_member("h1", coordinator=True)
+    servers.add_member("h2")
+    servers.network = GetNetworkResponse(settings={"encryption": {"state": "off", "error": "blocked"}})
+    run(f"cluster create -y h1 h2 {option}")
+    assert list_switches() == ["on", state]
+
+
+@pytest.mark.parametrize("command", ["cluster create -y h1 h2", "node add --prepare -y h2", "node add h2"])
+def test_encryption_stays_off_if_an_admin_has_turned_it_off(servers, command):
+    servers.add_member("h1", coordinator=True)
     servers.network.settings.encryption.state = "off"
-    run("cluster create -y h1")
-    assert [call.args[1].encryption for call in encryption.configure_network.call_args_list] == ["on"]
+    run(command)
+    assert list_switches() == []
+
+
+@pytest.mark.parametrize(
+    "command", ["node add --prepare -y h2", "node add h2", "node add --coordinator --with-agent h2"]
+)
+@pytest.mark.parametrize("setting", [{}, {"state": "off", "error": "wg is missing"}])
+def test_a_second_node_joins_only_after_encryption_is_on(servers, command, setting):
+    servers.add_member("h1", coordinator=True)
+    servers.network = GetNetworkResponse(settings={"encryption": setting})
+    encryption.wait_for_encryption.side_effect = [Conflict("wg is missing"), None, None]
+    assert "--encryption off" in run(command, fails=True).stderr
+    assert servers.installation is None
+    run(command)
+    run(f"{command} --encryption off")
+    assert list_switches() == ["on", "on", "off"]
+
+
+@pytest.mark.parametrize(("members", "added"), [("h1", "h1"), ("h1 h2", "h1 h2"), ("h1 h2", "h3")])
+def test_an_upgrade_or_a_third_node_does_not_change_the_encryption(servers, members, added):
+    for name in members.split():
+        servers.add_member(name, coordinator=name == "h1", version="0.14.0")
+    servers.network = GetNetworkResponse(settings={"encryption": {"state": "off", "error": "blocked"}})
+    run(f"node add {added}")
+    assert list_switches() == []
 
 
 def test_adding_a_host_fails_if_its_tunnel_does_not_work(servers):

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from cloudless.coordinator.api.cluster.status import ClusterHandlers as ClusterCalls
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
-from cloudless.core.model import LeaderRecord, TaskState
+from cloudless.core.model import ClusterRecord, LeaderRecord, TaskState
 from cloudless.core.orchestration.task_statistics import RESTARTS_MIN
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from tests.harness.builders import build_workload
@@ -34,6 +34,9 @@ async def test_a_cluster_whose_tasks_only_crash_is_not_called_healthy() -> None:
         await cluster.add_task("t1", "n1")
         await cluster.put(keys.task_observed("t1"), report("t1", 1))
         assert (await ask()).health == "ok"
+        for is_drill in (True, False):
+            await cluster.put(keys.CLUSTER, ClusterRecord(id="c", drill=is_drill))
+            assert (await ask()).drill == is_drill
         crashing = replace(report("t1", 2, TaskState.BACKOFF), restarts=RESTARTS_MIN, exit_code=1)
         await cluster.put(keys.task_observed("t1"), crashing)
         said = await ask()

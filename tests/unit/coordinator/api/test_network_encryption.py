@@ -72,6 +72,13 @@ async def test_only_turning_off_works_with_an_offline_node():
 
 
 @virtually
+@pytest.mark.parametrize(("level", "stored"), [("0.14", ""), ("0.15", "off")])
+async def test_a_choice_of_the_default_is_stored(level, stored):
+    async with serving(level) as made:
+        assert (await setter(made)(encryption="off")).settings.encryption.state == stored
+
+
+@virtually
 async def test_invalid_requests_store_nothing():
     async with serving("0.11") as made:
         change = setter(made)

@@ -7,8 +7,9 @@ import pytest
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
 from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
+from cloudless.core import keys
 from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, HandBackRecord, encode_hand_back
-from cloudless.core.model import ArtifactKind, Role
+from cloudless.core.model import ArtifactKind, ClusterRecord, Role
 from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, RestoreReleaseRequest
@@ -37,18 +38,26 @@ def list_commits(shop):
 
 
 @pytest.mark.parametrize(("env", "cause"), [("", "variable PW is unset"), ("PW=hunter2", "the database password")])
-async def test_a_risk_is_always_listed_but_needs_a_confirmation_only_after_the_opt_in(shop, env, cause):
+async def test_a_risk_is_always_listed_and_needs_a_confirmation_unless_the_file_turns_that_off(shop, env, cause):
     (risk,) = (await shop.plan(FILE, env)).plan.risks
     assert risk.startswith(cause)
     with pytest.raises(Conflict, match=cause):
-        await shop.deploy(FILE + "x-cloudless: {confirmRisks: true}", env)
-    assert (await shop.deploy(FILE, env)).release == 2
+        await shop.deploy(FILE, env)
+    assert (await shop.deploy(FILE + "x-cloudless: {confirmRisks: false}", env)).release == 2
 
 
 async def test_a_file_for_another_cluster_is_refused(shop):
     (problem,) = (await shop.plan(FILE, "CLOUDLESS_CLUSTER_ID=other")).plan.problems
     assert problem.message == f".env:1 binds the project to cluster ID other, but this is cluster {CLUSTER_ID}"
     assert not (await shop.plan(FILE, f"CLOUDLESS_CLUSTER_ID={CLUSTER_ID}")).plan.problems
+
+
+@pytest.mark.parametrize(("is_drill", "own", "other"), [(True, "-drill", ""), (False, "", "-drill")])
+async def test_a_cluster_and_its_drill_refuse_the_files_of_each_other(shop, is_drill, own, other):
+    await shop.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.13", drill=is_drill))
+    (problem,) = (await shop.plan(FILE, f"PW=a\nCLOUDLESS_CLUSTER_ID={CLUSTER_ID}{other}")).plan.problems
+    assert problem.message.endswith(f" {CLUSTER_ID}{own}")
+    assert not (await shop.plan(FILE, f"PW=a\nCLOUDLESS_CLUSTER_ID={CLUSTER_ID}{own}")).plan.problems
 
 
 async def test_an_apply_is_refused_after_a_later_release_but_its_own_retry_is_not(shop):

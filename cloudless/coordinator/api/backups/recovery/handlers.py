@@ -72,7 +72,7 @@ class RecoveryHandlers:
         resumed_at_ms = (
             self._access.clock.wall_ms() if has_reached(view.cluster.feature_level, feature_gates.RESUME_TIME) else 0
         )
-        message = "schedules, backups, pruning and notifications were resumed"
+        message = "backups, schedules, heartbeats and DNS updates were resumed"
         change = Change(
             puts=(
                 PutRecord(keys.CLUSTER, replace(view.cluster, automation_paused=False, resumed_at_ms=resumed_at_ms)),

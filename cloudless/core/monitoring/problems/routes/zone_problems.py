@@ -11,6 +11,12 @@ from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.network.public_dns.zone_catalog import describe_failure, get_status
 from cloudless.core.state.cluster_view import View, list_records
 
+_RESUME = "Make sure that the original coordinators are permanently shut down, and run `cloudless cluster resume`."
+_FIX_CAUSE = (
+    "Fix the reported cause; the cluster retries automatically. To replace the credentials, run `cloudless dns add` "
+    "again."
+)
+
 
 def find_zone_problems(view: View) -> Iterator[ClusterProblem]:
     if view.cluster is not None and view.cluster.automation_paused:
@@ -23,6 +29,5 @@ def find_zone_problems(view: View) -> Iterator[ClusterProblem]:
                 "dns-update-failing",
                 status.name,
                 f"the DNS records in zone {status.name} are not being updated: {error}",
-                "Fix the reported cause; the cluster retries automatically. To replace the credentials, run "
-                "`cloudless dns add` again.",
+                _RESUME if zone.paused else _FIX_CAUSE,
             )

@@ -179,9 +179,27 @@ async def test_only_a_leader_sends_heartbeats(tmp_path):
 
 
 @virtually
-async def test_nothing_is_sent_while_automation_is_paused(tmp_path):
+async def test_a_recovered_cluster_notifies_until_it_is_resumed_and_only_then_sends_heartbeats(tmp_path):
+    paused = "the recovery is not finished: backups, schedules, heartbeats and DNS updates are paused"
+    record = ClusterRecord(id=CLUSTER_ID, automation_paused=True)
     async with notifying(tmp_path, "ops") as cluster:
-        await cluster.service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, automation_paused=True))
+        await cluster.service.cluster.put(keys.CLUSTER, record)
+        cluster.shop.cluster.put(keys.CLUSTER, record)
+        await cluster.add("alive", heartbeat=True)
+        await cluster.settle()
+        assert cluster.received == {"ops": [f"Warning: {paused}"]}
+        await cluster.service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID))
+        cluster.shop.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID))
+        await cluster.settle()
+        assert cluster.received["ops"][1:] == [f"Resolved: {paused}"]
+        assert cluster.received["alive"]
+
+
+@virtually
+async def test_a_drill_sends_nothing(tmp_path):
+    async with notifying(tmp_path, "ops") as cluster:
+        drill = ClusterRecord(id=CLUSTER_ID, automation_paused=True, drill=True)
+        await cluster.service.cluster.put(keys.CLUSTER, drill)
         await cluster.add("alive", heartbeat=True)
         cluster.shop.cut_power("h1")
         await cluster.settle()

@@ -17,7 +17,7 @@ from cloudless.core.monitoring.what_if.name_outcomes import list_name_outcomes
 from cloudless.core.network.public_dns.record_sets import RecordSet
 from cloudless.core.protection.summary import summarize_protection
 from cloudless.errors import Conflict, InvalidSpec, NotFound
-from cloudless.offline.member_rebuild import invalidate_outdated_records
+from cloudless.offline.member_rebuild import invalidate_outdated_records, resume_dns_updates
 from cloudless.rpc.v1.recovery_pb2 import ResumeAutomationRequest
 from tests.harness.virtual_time import virtually
 from tests.knot import SECRET
@@ -153,6 +153,20 @@ async def test_invalid_settings_do_not_replace_a_zone(tmp_path):
         with pytest.raises(Conflict, match="wrong token"):
             await cluster.add_zone(ttl_s=5)
         assert (await cluster.read_zone()).settings.ttl_s == 30
+
+
+@virtually
+async def test_a_restored_snapshot_takes_over_at_once_if_the_original_cluster_is_gone(tmp_path):
+    dns = MemoryProvider()
+    async with zone_cluster(tmp_path, dns) as old, zone_cluster(tmp_path, dns, "198.51.100") as new:
+        async with old.leading():
+            await old.read_zone()
+        await invalidate_outdated_records(new.rig.cluster.store)
+        await resume_dns_updates(new.rig.cluster.store)
+        for node_id in ("n1", "n2", "n3"):
+            await new.rig.proxy(node_id, http_port=80)
+        async with new.leading():
+            assert ((await new.read_zone(70)).error, dns.values()) == ("", new.addresses(1, 2, 3))
 
 
 @pytest.mark.extended

@@ -76,6 +76,11 @@ def test_reminders_repeat_while_the_problem_lasts(ops, severity, count):
     assert titles[1:] == [f"Reminder: {CRASH.message}"] * count
 
 
+def test_an_unfinished_recovery_is_repeated_twice_a_day(ops):
+    paused = replace(problem("automation-paused", ""), severity=WARNING)
+    assert ops.run(86_400 + 3600, paused, step_s=600)[1:] == [f"Reminder: {paused.message}"] * 2
+
+
 def test_a_shutdown_and_the_following_outage_are_one_message(ops):
     assert len(ops.run(100, problem("shutting-down", "h1")) + ops.run(600, OFFLINE)) == 1
 
