@@ -121,7 +121,8 @@ class Database:
 
     def add_target(self):
         (self.cluster.root / "target").mkdir()
-        assert "Recovery key: " in self.run(f"backup target add disk {self.cluster.root}/target")
+        self.run(f"backup target add disk {self.cluster.root}/target --save-key {self.cluster.root}/recovery.key")
+        assert (self.cluster.root / "recovery.key").read_text()
 
 
 def start_database(cluster):

@@ -55,7 +55,7 @@ def test_a_large_file_and_a_large_directory_are_streamed(database, monkeypatch):
     database.run("backup run data --wait")
     before_mb = read_peak_memory_mb(cluster.processes["coordinator-1"])
 
-    database.run("backup run data")
+    database.run("backup run data --no-wait")
     assert must(run_cli(cluster, "backup", "files", "data", "many")).count("many/") == FILE_COUNT
     database.run(f"backup download data large -f {output}")
     assert hash_file(output) == hash_file(root / "large")

@@ -68,7 +68,7 @@ def test_all_kinds_of_volumes_are_restored_in_place_and_after_their_deletion(clu
 
     deploy("old")
     cluster.until(lambda: run("volume list").text.count("IN_USE") == 3, "the image volume is recorded")
-    for line in ("enable --all --schedule @yearly", "run shop/data --wait", "disable --all"):
+    for line in (f"enable --all --schedule @yearly --save-key {tmp_path}/key", "run shop/data --wait", "disable --all"):
         must(run(f"backup {line}"))
     deploy("new")
     must(run("backup restore shop/data -y --wait"))

@@ -106,7 +106,14 @@ def test_a_database_under_load_is_dumped_verified_and_restored_after_a_change_of
     run(cluster, "backup", "target", "add", "disk", tmp_path / "target", "--save-key", tmp_path / "key")
     with database.run_load():
         committed = cluster.until(database.count_transfers, "the load starts")
-        run(cluster, "backup", "enable", VOLUME, *["--method=postgresql"] * (SIZE_MB < TOO_LARGE_TO_FREEZE_MB))
+        run(
+            cluster,
+            "backup",
+            "enable",
+            VOLUME,
+            "--no-wait",
+            *["--method=postgresql"] * (SIZE_MB < TOO_LARGE_TO_FREEZE_MB),
+        )
         wait_for(cluster, "the backup", lambda: list_snapshots(cluster))
         print("longest gap between two transactions:", database.query(LONGEST_GAP), flush=True)
         wait_for(cluster, "the verification", lambda: list_snapshots(cluster)[0].verified_at_ms)
@@ -116,6 +123,6 @@ def test_a_database_under_load_is_dumped_verified_and_restored_after_a_change_of
 
     assert database.query("drop table pgbench_history, pgbench_accounts")
     run(cluster, "backup", "enable", VOLUME, "--method=auto")
-    run(cluster, "backup", "restore", VOLUME, "--id", snapshot.id, "--yes")
+    run(cluster, "backup", "restore", VOLUME, "--id", snapshot.id, "--yes", "--no-wait")
     wait_for(cluster, "the restore", lambda: database.query("select 1 from pgbench_history limit 1"))
     assert int(database.query(CONSISTENT_TRANSFERS)) >= committed

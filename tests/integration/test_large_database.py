@@ -61,7 +61,7 @@ def test_a_large_database_is_protected_with_the_defaults_and_restored_to_a_secon
     second = int(time.time())
     wait_until(lambda: time.time() > second + 1)
     query(shell, "INSERT INTO t VALUES (2)")
-    at = f"{datetime.fromtimestamp(second, UTC):%Y-%m-%d %H:%M:%S}"
+    at = f"{datetime.fromtimestamp(second, UTC):%Y-%m-%d %H:%M:%S}Z"
     run(shell, "backup", "restore", f"{shell.folder.name}/data", "--at", at, "--wait", "-y")
     wait_until(lambda: query(shell, "SELECT 1"))
     assert query(shell, "SELECT id FROM t") == ["1"]

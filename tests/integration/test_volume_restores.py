@@ -7,9 +7,11 @@ import pytest
 
 from cloudless.adapters.btrfs.support import check_pool_support
 from tests.integration.cloudless_cli import must, run_cli
+from tests.integration.cluster import manifest_of
 from tests.integration.cluster_spec import declare_cluster, move_agents_to, start_cluster, with_cluster
 from tests.integration.stateful_workloads import BACKUP_CLUSTER, start_database
 from tests.integration.timers import FAST_NODE_TIMEOUT
+from tests.live_files import glob_live
 from tests.processes.capture.node import mounted_filesystem
 from tests.restic_binary import needs_restic
 
@@ -40,7 +42,7 @@ def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported
     previous_id = database.get_volume()["id"]
     assert "rows" in database.run("backup files data")
     assert database.download("data rows") == "1\n"
-    assert "backup restore data --undo --wait" in database.run("backup restore data -y --wait")
+    assert "`cloudless backup restore data --undo`" in database.run("backup restore data -y")
     database.expect("13")
     assert "nothing was changed" in database.run("backup restore data -y --wait")
     assert database.export("data") == "13"
@@ -57,6 +59,28 @@ def test_a_backup_is_restored_and_the_previous_data_can_be_exported_and_imported
     database.expect("1234")
 
 
+def test_an_omitted_host_path_fails_a_backup_and_a_crashing_task_fails_a_restore(cluster):
+    (uploads := cluster.root / "uploads").mkdir()
+    volumes = [
+        {"name": "data", "mountPath": "/mnt", "persistent": True, "claim": "data"},
+        {"name": "uploads", "mountPath": "/srv", "hostPath": str(uploads)},
+    ]
+    command = ["sh", "-c", "[ ! -e /mnt/corrupt ] && touch /mnt/started && exec sleep 1000000"]
+    cluster.apply(manifest_of("db", command=command, volumes=volumes, securityContext={"runAsNonRoot": False}))
+    (started,) = cluster.until(lambda: glob_live(cluster.root, "**/volumes/*/data/started"), "the task starts")
+    started.with_name("corrupt").touch()
+
+    incomplete = run_cli(cluster, "backup", "run", "data")
+    assert (incomplete.code, f"{uploads} of service db" in incomplete.text) == (9, True)
+    assert "corrupt" in must(run_cli(cluster, "backup", "files", "data"))
+    must(run_cli(cluster, "backup", "disable", "-n", "default", "--host-path", uploads))
+    must(run_cli(cluster, "backup", "run", "data"))
+    assert run_cli(cluster, "protect", "default", "--check").code == 1
+
+    restored = run_cli(cluster, "backup", "restore", "data", "-y")
+    assert (restored.code, "workload default/db does not start" in restored.text) == (10, True), restored.text
+
+
 @pytest.mark.slow
 @with_cluster(replace(BACKUP_CLUSTER, timers=FAST_NODE_TIMEOUT))
 def test_a_restore_survives_the_loss_of_the_node_and_a_crash_of_the_leader(database):
@@ -66,7 +90,7 @@ def test_a_restore_survives_the_loss_of_the_node_and_a_crash_of_the_leader(datab
         database.run(f"backup {line}")
     cluster.kill(old["nodeId"])
     cluster.until(lambda: "cloudless backup restore data" in run_cli(cluster, "status").text, "advice to restore")
-    database.run("backup restore data -y")
+    database.run("backup restore data -y --no-wait")
     cluster.kill("coordinator-1")
     cluster.start("coordinator-1")
     cluster.wait_formed()

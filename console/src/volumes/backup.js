@@ -36,7 +36,7 @@ function confirmRun(context, subject, noun, question) {
   ask({ ...question, run });
 }
 
-function describeRun({ repositories }, { repositoryId, target, requestNumber }, noun) {
+function describeRun({ repositories, omittedHostPaths = [] }, { repositoryId, target, requestNumber }, noun) {
   const info = repositories.find(({ repository }) => repository.id === repositoryId && repository.target === target);
   if (!info) return failed(`the ${noun} did not finish, because its repository was deleted`);
   const operation = info.repository[noun];
@@ -45,5 +45,10 @@ function describeRun({ repositories }, { repositoryId, target, requestNumber }, 
     return pending(operationProgress(noun, operation), warnings(errors));
   }
   if (operation.error) return failed(`the ${noun} failed: ${operation.error}`);
+  if (noun === "backup" && omittedHostPaths.length) {
+    const paths = omittedHostPaths.map(({ path, workload }) => `${path} of service ${workload}`).join(", ");
+    return failed(`the volume was backed up, but these host paths get no backup: ${paths}. Move their data into a `
+      + "volume, or exclude them with `cloudless backup disable --host-path PATH`");
+  }
   return succeeded(`the ${noun} succeeded (target ${target})`, warnings([info.targetWarning].filter(Boolean)));
 }

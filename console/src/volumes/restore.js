@@ -1,5 +1,6 @@
 // Restore a volume: select a backup, confirm the coordinator's plan, and follow the restore to its result.
 
+import { listWorkloads } from "../changes/workloads.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, moment } from "../format.js";
@@ -71,9 +72,25 @@ function followRestore(title, namespace, order) {
     if (!volumes.length) return failed("the restore was canceled, or a later request has changed the volume");
     const { phase, message } = volumes[0].restore;
     if (phase === "RESTORE_PHASE_FAILED") return failed(`the restore failed, and the volume is unchanged: ${message}`);
-    if (phase === "RESTORE_PHASE_COMPLETED") return succeeded(`the data of ${joinNames(volumes)} was restored`);
+    if (phase === "RESTORE_PHASE_COMPLETED") return describeStartup(volumes, await listWorkloads(namespace));
     return pending(restoreProgress(volumes.map((volume) => volume.restore)));
   });
+}
+
+// A restore has succeeded only when the workloads run with the restored data.
+function describeStartup(volumes, workloads) {
+  const names = new Set(volumes.map(({ name }) => name.replace(/\.\d+$/, "")));
+  const isUser = ({ record }) => !Number(record.deletedAtMs) && record.spec.volumes
+    .some((mount) => mount.persistent && names.has(mount.claim || `${record.name}.${mount.name}`));
+  const isReady = ({ summary }) =>
+    summary.state === "SCHEDULED" || Number(summary.ready) + Number(summary.completed) >= Number(summary.desired);
+  const unready = workloads.filter((workload) => isUser(workload) && !isReady(workload));
+  if (!unready.length) return succeeded(`the data of ${joinNames(volumes)} was restored`);
+  const subject = joinNames(unready.map(({ record }) => record));
+  if (unready.some(({ summary }) => summary.state === "FAILED")) {
+    return failed(`the restored data is in place, but ${subject} did not start; the logs show why`);
+  }
+  return pending(h("p", {}, `The restored data is in place. Waiting for ${subject} to start.`));
 }
 
 export function openCancel(context, { namespace, name }) {

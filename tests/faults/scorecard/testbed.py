@@ -61,6 +61,8 @@ class Testbed:
         directory = self.directory / f"sftp-{name}"
         server = urlsplit(self._stack.enter_context(sftp_server(directory, host=GATEWAY)).location)
         url = f"sftp://{server.netloc}{directory}/repository"
+        if "--save-key" not in options:
+            options += ("--save-key", str(directory / "recovery.key"))
         self.cluster.cli("backup", "target", "add", name, url, "--ssh-key-file", str(directory / "client"), *options)
         return server.port
 

@@ -38,7 +38,8 @@ def script(coordinator, specs, *rounds):
         return rpc.GET_ROLLOUT.response(crashes=crashes, crashing="exit code 1" * (crashes >= 3))
 
     answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o", mismatches=["old password"])
-    answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED")])
+    answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED", displaced_id="old")])
+    answer(coordinator, rpc.GET_VOLUME, copies=[{"id": "old"}])
     answer(coordinator, rpc.LIST_TASKS)
     answer(coordinator, rpc.GET_WORKLOAD)
     coordinator.answer(rpc.LIST_WORKLOADS, list_workloads)
