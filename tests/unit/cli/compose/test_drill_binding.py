@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
+import cloudless
 from cloudless.client.transport import rpc_catalog
+from cloudless.errors import Conflict
 from tests.unit.cli.compose.projects import write
 
 CLUSTER_ID, DRILL_ID = "c0ffee", "c0ffee-drill"
@@ -71,3 +73,16 @@ def test_a_terminal_asks_despite_yes(compose, connect, terminal, is_drill):
     Path(".env").write_text("" if is_drill else f"CLOUDLESS_CLUSTER_ID={DRILL_ID}")
     compose("up", "-d", "-y", stdin="n\n", code=130)
     assert compose("up", "-d", "-y", stdin="y\n").stderr.count("Use this cluster anyway?") == 1
+
+
+def test_the_library_reads_a_drill_and_deploys_to_it_only_on_request(coordinator, connect):
+    connect(drill=True)
+    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, rpc_catalog.PLAN_WORKLOAD.response(workloads=[{"name": "web"}]))
+    with cloudless.connect(coordinators=coordinator.address) as connection:
+        assert [change.service for change in connection.compose.plan().changes] == ["web"]
+        with pytest.raises(Conflict, match="its recovery drill"):
+            connection.compose.up(assume_yes=True)
+        connection.compose.up(variables={"CLOUDLESS_CLUSTER_ID": DRILL_ID})
+        assert [service.name for service in connection.compose.ps("shop")] == ["web"]
+        with pytest.raises(Conflict, match="its recovery drill"):
+            connection.compose.down("shop")
