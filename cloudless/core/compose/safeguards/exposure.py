@@ -9,7 +9,12 @@ from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.model import WorkloadSpec
-from cloudless.core.network.external_access.open_ports import list_open_ports, list_port_bypasses, list_public_databases
+from cloudless.core.network.external_access.open_ports import (
+    OpenPort,
+    list_open_ports,
+    list_port_bypasses,
+    list_public_databases,
+)
 from cloudless.core.network.external_access.route_bypasses import list_route_bypasses
 
 
@@ -57,7 +62,7 @@ def _find_public_databases(change: ExposureChange) -> Iterator[Risk]:
 
 def _find_port_bypasses(change: ExposureChange) -> Iterator[Risk]:
     deployed = list(list_port_bypasses(change.before)) if change.before else []
-    reported = set()
+    reported: set[OpenPort] = set()
     for opened, private in list_port_bypasses(change.after):
         is_deployed = any(port.mapping == opened.mapping and path.includes(private) for port, path in deployed)
         if not (opened.is_intended or is_deployed or opened in reported):

@@ -191,7 +191,8 @@ _RECOVERY = (
         "A backup target is paused, and receives no backups or logs. This is notified only after 30 minutes."),
     ProblemKind("recovery-unfinished", ERROR, "`node add --restore` is still running, or was interrupted."),
     ProblemKind("automation-paused", WARNING,
-        "The cluster was restored from a backup target, and `cluster resume` has not been run yet.", True),
+        "The cluster was restored from a backup target, and has not been resumed. Reminders repeat every 12 hours.",
+        True),
 )
 _WORKLOADS = (
     ProblemKind("workload-waiting", ERROR,

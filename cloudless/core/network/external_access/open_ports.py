@@ -34,6 +34,9 @@ class OpenPort(NamedTuple):
     def _format(self, address: str, is_compose: bool) -> str:
         if not is_compose:
             return f"`publishAddress: {address}`"
+        if not self.port.container_port:  # `ports` has no effect with `network_mode: host`.
+            entry = f"name: {self.port.name}, hostPort: {self.number}, publishAddress: {address}"
+            return f"`x-cloudless: {{ports: [{{{entry}}}]}}`"
         protocol = "/udp" if self.port.protocol is PortProtocol.UDP else ""
         return f"`{address}:{self.number or ''}:{identify_port(self.port)}{protocol}`"
 

@@ -175,4 +175,4 @@ class DatabaseSite(Project):
 
 
 def format_second(second: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(second))
+    return time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(second))

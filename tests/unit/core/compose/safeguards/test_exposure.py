@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+import yaml
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.conversion import convert
@@ -109,6 +110,14 @@ def test_other_programs_are_no_databases(find_risks, image, port):
 )
 def test_only_a_port_that_was_open_counts_as_deployed(find_risks, before, count):
     assert len(find_risks({"ports": ["5432:5432"]}, {"ports": [before]})) == count
+
+
+def test_a_service_in_the_host_network_can_follow_the_remedy(find_risks):
+    routes = {"ingress": [{**LOGIN, "port": 8000}]}
+    (risk,) = find_risks({"network_mode": "host", "x-cloudless": routes})
+    remedy = yaml.safe_load(risk.remedy.split("`")[1])["x-cloudless"]
+    assert remedy == {"ports": [{"name": "tcp-8000", "hostPort": 8000, "publishAddress": "0.0.0.0"}]}
+    assert find_risks({"network_mode": "host", "x-cloudless": routes | remedy}) == []
 
 
 def test_a_random_host_port_is_open_only_without_firewall_rules(find_risks):
