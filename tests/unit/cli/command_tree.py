@@ -121,6 +121,10 @@ def start_coordinator():
     status.coordinators[0].record.id, status.coordinators[0].record.api_address = "web", coordinator.address
     coordinator.answer(rpc_catalog.GET_STATUS, status)
     coordinator.answer(rpc_catalog.FIND_RISKS, rpc_catalog.FIND_RISKS.response())
+    coordinator.answer(rpc_catalog.UPDATE_IMAGE, rpc_catalog.UPDATE_IMAGE.response(plans=[{}]))
+    backups = _fill(rpc_catalog.LIST_VOLUME_BACKUPS.response())
+    backups.ClearField("omitted_host_paths")
+    coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, backups)
     coordinator.answer(rpc_catalog.READ_LOGS, [workload_pb2.ReadLogsResponse(task_id="web", data="Zoë\n".encode())])
     revisions = [{"generation": 2, "manifest": "owner: Zoë"}, {"generation": 1, "manifest": "owner: Ann"}]
     coordinator.answer(rpc_catalog.LIST_REVISIONS, workload_pb2.ListRevisionsResponse(revisions=revisions))
