@@ -16,12 +16,12 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
 from cloudless.core.backups.recovery import readiness, state_backups
 from cloudless.core.backups.volumes import catalog, placement, requests
-from cloudless.core.backups.volumes.host_paths import list_omitted_paths
 from cloudless.core.backups.volumes.planner import plan_repository_write
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS
 from cloudless.core.backups.volumes.schedule import compute_next_backup_ms
 from cloudless.core.backups.wal.periods import find_withdrawal, list_periods, list_restorable_periods
 from cloudless.core.model import BackupPolicy, BackupRepository, StateBackupStatus
+from cloudless.core.protection.host_paths import list_omitted_paths
 from cloudless.core.state import View
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import FieldViolation, InvalidSpec

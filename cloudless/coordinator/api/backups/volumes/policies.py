@@ -23,13 +23,13 @@ from cloudless.core.backups.methods.method_advice import Profiles
 from cloudless.core.backups.methods.preset_checks import PresetResult, add_obstacles, list_untested_warnings
 from cloudless.core.backups.volumes import catalog, methods, placement
 from cloudless.core.backups.volumes.commands import get_command_workload
-from cloudless.core.backups.volumes.host_paths import plan_exclusion
 from cloudless.core.backups.volumes.policies import COMMAND_FIELDS, KEEP_FIELDS, list_uncovered, validate_policy
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.model import BackupPolicy
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, PutRecord, merge_changes
+from cloudless.core.protection.host_paths import plan_exclusion
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volumes.names import is_valid_name
