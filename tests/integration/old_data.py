@@ -24,6 +24,7 @@ STOP_AFTER_S = 6
 PASSWORD = "second value"
 CONFIG = "workers = 4\n"
 PAGE = "<h1>hello</h1>\n"
+MAINTENANCE_MESSAGE = "Back at noon"
 ROWS = "imported row\n"
 BACKUP_TARGET = "backup-target"
 PEOPLE = {
@@ -93,6 +94,8 @@ def _fill_nodes(cluster: OldCluster, cli: CommandLine) -> None:
     workloads.wait_until_settled()
     if includes(cluster.release, "0.9"):
         _add_automation(workloads, can_mount="mounts" in features)
+    if includes(cluster.release, "0.14"):
+        cli.output("ingress", "maintenance", "on", "default/site", "--message", MAINTENANCE_MESSAGE)
 
     # The deletion cannot finish, because the node of the workload's task is down.
     cluster.kill_agents("agent-2")

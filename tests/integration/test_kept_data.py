@@ -314,6 +314,11 @@ def test_the_audit_trail_continues(upgrade: Upgrade) -> None:
     assert "person/inspector" in {entry["actor"] for entry in after[len(before) :]}
 
 
+@since("0.14")
+def test_a_site_stays_in_maintenance(upgrade: Upgrade) -> None:
+    assert old_data.MAINTENANCE_MESSAGE in upgrade.cli.output("ingress", "list", "-o", "json")
+
+
 def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:
     cluster, old_cli = upgrade.cluster, upgrade.old.cli
     upgrade.start_agents()
