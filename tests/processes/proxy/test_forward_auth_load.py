@@ -1,26 +1,29 @@
 """Under load, the checks of `forwardAuth` reach only the authentication service."""
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
 from collections import Counter
 from contextlib import ExitStack
+from itertools import cycle
 
-import aiohttp
+import psutil
 import pytest
 from aiohttp import web
 
 from cloudless.adapters.caddy import process
 from cloudless.core.model import ForwardAuth
-from tests.processes.proxy.rig import Node, route, service
+from tests.processes.proxy import looping_visitors
+from tests.processes.proxy.rig import HOST, Node, route, service
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 LOAD_S = 30
-SIGNED_IN_CLIENTS = 90
-ANONYMOUS_CLIENTS = 10
 CHECK_PATH = "/verify"
+CLOSES_CONNECTION = cycle((True, False))
+"""Each closed connection makes the proxy dial again, which is when the race can occur."""
 
 
 @pytest.fixture
@@ -34,20 +37,24 @@ def contended_threads(monkeypatch):
         yield
 
 
+def slow_down_some_threads(pid):
+    """A request can then overtake the thread that dials for it."""
+    for thread in psutil.Process(pid).threads()[::2]:
+        os.setpriority(os.PRIO_PROCESS, thread.id, 10)
+
+
 async def authenticate(request):
-    return web.Response(status=200 if request.cookies.get("session") == "valid" else 401)
+    response = web.Response(status=200 if request.cookies.get("session") == "valid" else 401)
+    if next(CLOSES_CONNECTION):
+        response.force_close()
+    return response
 
 
-async def visit(node, headers):
-    statuses = Counter()
-    clock = asyncio.get_running_loop()
-    deadline = clock.time() + LOAD_S
-    async with aiohttp.ClientSession() as client:
-        while clock.time() < deadline:
-            async with client.get(**node.aim("http://app.test/private", headers)) as response:
-                await response.read()
-                statuses[response.status] += 1
-    return statuses
+async def visit(node, connections, cookie):
+    words = (looping_visitors.__file__, f"http://{HOST}:{node.http}/private", "app.test", connections, LOAD_S, cookie)
+    client = await asyncio.create_subprocess_exec(sys.executable, *map(str, words), stdout=subprocess.PIPE)
+    output, _ = await client.communicate()
+    return json.loads(output)
 
 
 @pytest.mark.parametrize("run", [1, 2])
@@ -65,13 +72,12 @@ async def test_the_application_never_receives_the_check(tmp_path, chosen_caddy, 
         routes = route("app.test", "/"), route("app.test", "/private", allow_http=True, forward_auth=auth)
         await node.apply(service("web", [application], *routes), service("sso", [sso]))
         await node.until_served()
-        signed_in = [visit(node, {"Cookie": "session=valid"}) for _ in range(SIGNED_IN_CLIENTS)]
-        anonymous = [visit(node, {}) for _ in range(ANONYMOUS_CLIENTS)]
-        results = await asyncio.gather(*signed_in, *anonymous)
+        slow_down_some_threads(node.pid)
+        signed_in = (visit(node, connections=5, cookie="session=valid") for _ in range(3))
+        anonymous, *_ = await asyncio.gather(visit(node, connections=3, cookie="session=none"), *signed_in)
 
-    anonymous_statuses = sum(results[SIGNED_IN_CLIENTS:], Counter())
-    print(f"application: {dict(paths)}; anonymous: {dict(anonymous_statuses)}")
+    print(f"application: {dict(paths)}; anonymous: {anonymous}")
     assert paths[CHECK_PATH] == 0
-    assert anonymous_statuses[200] == 0
-    assert anonymous_statuses[401] > 0
+    assert "200" not in anonymous
+    assert anonymous["401"] > 0
     assert paths["/private"] > 0
