@@ -97,8 +97,8 @@ def find_replaced_assets(applied: Index, new: Index) -> set[str]:
     def find_common_directory(path: str) -> str:
         return next(parent for parent in list_ancestors(path) if parent == ROOT or parent in common)
 
-    def select_assets(paths: set[str]) -> set[str]:
-        return {path for path in paths if splitext(path)[1] in _ASSET_SUFFIXES}
+    def select_assets(paths: set[str]) -> list[str]:
+        return [path for path in sorted(paths) if splitext(path)[1] in _ASSET_SUFFIXES]
 
     common = old_paths & new_paths
     rebuilt = set(map(find_common_directory, select_assets(new_paths - common)))
