@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
     from cloudless.rpc.v1.workload_pb2 import ApplyResult
 
-_WAIT_TIMEOUT_S = 120.0
+_WAIT_TIMEOUT_S = 600.0
 
 
 _LAZY = {

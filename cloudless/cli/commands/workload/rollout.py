@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cloudless.client.operations.workloads.rollouts import RolloutControl
     from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Revision, Workload
 
-_WAIT_TIMEOUT_S = 120.0
+_WAIT_TIMEOUT_S = 600.0
 
 
 @click.group(cls=LazyGroup)
