@@ -20,9 +20,9 @@ from cloudless.core.manifest import (
 )
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
+from cloudless.core.manifest.schedule_zones import complete_time_zone
 from cloudless.core.previews.confinement import confine_spec
 from cloudless.core.registry_images.selection import ApplyOrigin, pin_manifest
-from cloudless.core.schedule_zones import complete_time_zone
 from cloudless.core.secrets import resolve_secret_versions
 from cloudless.core.state.cluster_view import View, Workload, feature_level_of
 from cloudless.core.validation_errors import ValidationErrors

@@ -14,6 +14,7 @@ from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import env_order, parse_manifests, to_manifest
 from cloudless.core.manifest.defaults import complete_spec
+from cloudless.core.manifest.schedule_zones import follow_time_zone
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.network.external_access.route_edits import (
     RouteAction,
@@ -23,7 +24,6 @@ from cloudless.core.network.external_access.route_edits import (
 )
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.selection import pin_tags
-from cloudless.core.schedule_zones import follow_time_zone
 from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.errors import Conflict
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
+from cloudless.core.manifest.schedule_zones import describe_shift
 from cloudless.core.manifest.warnings import find_volume_warnings, find_warnings, replaces_tasks
 from cloudless.core.model import RolloutStrategy, TaskDesired, Volume, WorkloadMode, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.rollout_limits import effective_rollout
 from cloudless.core.orchestration.volumes.image_volumes import has_lasting_data, needs_single_writer
-from cloudless.core.schedule_zones import describe_shift
 from cloudless.core.state import View
 from cloudless.core.tasks.image_volume_paths import find_enclosing_mount
 from cloudless.core.volumes.claims import list_stored_volumes

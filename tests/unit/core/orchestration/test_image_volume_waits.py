@@ -159,6 +159,16 @@ def test_a_global_service_keeps_the_volume_of_each_node():
     assert map_volume_ids(stage) == expected | {"a-new-node": None}
 
 
+def test_a_node_keeps_its_own_volume_if_the_volume_of_another_node_is_moved_there():
+    stage = deploy_global_service()
+    source = stage.volume(NAME).node_id
+    target = min(stage.cluster.machine.nodes.keys() - {source})
+    agent_id = stage.cluster.machine.nodes[target].info.agent_id
+    stage.cluster.put(keys.volume("default", NAME), replace(stage.volume(NAME), node_id=target, agent_id=agent_id))
+    stage.go_on()
+    assert map_volume_ids(stage) == {node: f"on-{node}" for node in stage.cluster.machine.nodes} | {source: None}
+
+
 def test_the_volume_of_a_global_service_cannot_fail_over():
     with pytest.raises(Conflict, match="a separate volume on each node"):
         plan_protection(deploy_global_service().cluster.machine, "default", NAME, {})

@@ -32,7 +32,7 @@ _POSIX_ZONES = {
 
 
 def complete_time_zone(spec: WorkloadSpec, existing: WorkloadSpec | None) -> WorkloadSpec:
-    """Give a schedule without a time zone that of the workload. Raises InvalidSpec if that zone is unknown.
+    """Set a schedule's missing time zone from the workload's `TZ`. Raises InvalidSpec if that zone is unknown.
 
     A deployed schedule keeps its zone as long as its unknown `TZ` does not change.
     """

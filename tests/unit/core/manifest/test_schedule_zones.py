@@ -7,11 +7,11 @@ import pytest
 
 from cloudless.coordinator.api.volumes.data_loss_warnings import find_spec_warnings
 from cloudless.core.manifest.document import parse_manifest
+from cloudless.core.manifest.schedule_zones import complete_time_zone, follow_time_zone
 from cloudless.core.manifest_completion import complete_manifest
 from cloudless.core.model import Volume
 from cloudless.core.orchestration.runs.due_times import plan_due_runs
 from cloudless.core.orchestration.runs.status import read_history
-from cloudless.core.schedule_zones import complete_time_zone, follow_time_zone
 from cloudless.core.text.schedules import describe_next_run
 from cloudless.core.validation_errors import ValidationErrors
 from cloudless.errors import InvalidSpec

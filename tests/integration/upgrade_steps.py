@@ -1,0 +1,45 @@
+"""Start a Compose cluster of an earlier release, use it with that release's client, and upgrade it."""
+
+import subprocess
+from contextlib import contextmanager
+from dataclasses import replace
+
+from tests.architecture.tree import ROOT
+from tests.integration.cluster_spec import declare_cluster, start_cluster, wait_for_docker
+from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S
+
+PROCESSES = ("coordinator-1", "agent-1")
+
+
+@contextmanager
+def start_old_cluster(tmp_path_factory, docker_daemon, old_release):
+    spec = replace(COMPOSE_CLUSTER, agents=("agent-1",))
+    with declare_cluster(spec, tmp_path_factory.mktemp("upgrade"), docker_daemon) as cluster:
+        for process in cluster.processes.values():
+            process.tree = old_release
+        start_cluster(cluster)
+        yield cluster
+
+
+def run(user, *words, stdin=""):
+    """Run a command in a new process. Unlike `Shell.compose`, this uses the release on the user's PYTHONPATH."""
+    with user.start(*words, stdin=subprocess.PIPE) as process:
+        output, errors = process.communicate(stdin, TIMEOUT_S)
+    assert process.returncode == 0, errors + output
+    return output
+
+
+def upgrade(cluster, user):
+    for name in PROCESSES:
+        cluster.stop(name)
+        cluster.processes[name].tree = ROOT
+        cluster.start(name)
+    cluster.wait_ready()
+    wait_for_docker(cluster)
+
+    def finish():
+        with user.start("cluster", "upgrade", "--finish", "--yes") as process:
+            print(*process.communicate(timeout=TIMEOUT_S))
+        return process.returncode == 0
+
+    cluster.until(finish, "the upgrade is finished", 60.0)
