@@ -4,23 +4,19 @@ The current client is used both before and after the cluster is upgraded.
 """
 
 import json
-import subprocess
 from dataclasses import replace
 
 import pytest
 
-from tests.architecture.tree import ROOT
 from tests.docker_engine import IMAGE, find_lack
-from tests.integration.cluster_spec import declare_cluster, start_cluster, wait_for_docker
-from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S
 from tests.integration.earlier_release import unpack_shared
+from tests.integration.upgrade_steps import run, start_old_cluster, upgrade
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.docker,
     pytest.mark.skipif(bool(find_lack()), reason=find_lack() or "runs here"),
 ]
-PROCESSES = ("coordinator-1", "agent-1")
 COMPOSE_FILE = """
     services:
       db:
@@ -45,36 +41,8 @@ def old_release(tmp_path_factory):
 
 @pytest.fixture
 def cluster(tmp_path_factory, docker_daemon, old_release):
-    spec = replace(COMPOSE_CLUSTER, agents=("agent-1",))
-    with declare_cluster(spec, tmp_path_factory.mktemp("upgrade"), docker_daemon) as cluster:
-        for process in cluster.processes.values():
-            process.tree = old_release
-        start_cluster(cluster)
+    with start_old_cluster(tmp_path_factory, docker_daemon, old_release) as cluster:
         yield cluster
-
-
-def run(user, *words, stdin=""):
-    """Run a command in a new process. Unlike `Shell.compose`, this uses the release on the user's PYTHONPATH."""
-    with user.start(*words, stdin=subprocess.PIPE) as process:
-        output, errors = process.communicate(stdin, TIMEOUT_S)
-    assert process.returncode == 0, errors + output
-    return output
-
-
-def upgrade(cluster, user):
-    for name in PROCESSES:
-        cluster.stop(name)
-        cluster.processes[name].tree = ROOT
-        cluster.start(name)
-    cluster.wait_ready()
-    wait_for_docker(cluster)
-
-    def finish():
-        with user.start("cluster", "upgrade", "--finish", "--yes") as process:
-            print(*process.communicate(timeout=TIMEOUT_S))
-        return process.returncode == 0
-
-    cluster.until(finish, "the upgrade is finished", 60.0)
 
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
