@@ -371,6 +371,7 @@ def test_a_ci_credential_records_its_use_and_loses_its_streams_when_it_is_revoke
     runner = create_ci_credential(cluster, "deploy")
     must(run_cli(cluster, "secret", "list", *LONG_TIMEOUT, **runner))
     assert run_cli(cluster, "token", "create", *LONG_TIMEOUT, **runner).code == 6
+    assert run_cli(cluster, "backup", "disable", "default/data", "--yes", *LONG_TIMEOUT, **runner).code == 6
     cluster.until(lambda: int(told(cluster, "credential", "list")[0]["lastUsedAtMs"]), "the use is recorded")
 
     with ConnectionSettings(ci_credential=runner["CREDENTIAL"], timeout_s=DEADLINE_S).client() as client:

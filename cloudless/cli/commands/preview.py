@@ -95,7 +95,8 @@ def enable(project: str | None, clear: tuple[str, ...], yes: bool, **fields: Any
 
     if fields["ttl_s"] == 0:
         raise click.BadParameter("must be at least 1s", param_hint="--ttl")
-    if both := [option for option in clear if fields[_FIELDS[option]]]:
+    cleared = {_FIELDS[option]: option for option in sorted(clear)}
+    if both := [option for name, option in cleared.items() if fields[name]]:
         raise click.UsageError(f"--{both[0]} cannot be combined with --clear {both[0]}")
     project = select_namespace(project)
     with current().client() as client:
@@ -103,7 +104,7 @@ def enable(project: str | None, clear: tuple[str, ...], yes: bool, **fields: Any
         existing = list_previews(client, project)
         previews = existing.previews
         stored = next((stored for stored in existing.settings if stored.enabled), PreviewSettings())
-        kept = {name: getattr(stored, name) for name in fields if name not in map(_FIELDS.get, clear)}
+        kept = {name: getattr(stored, name) for name in fields if name not in cleared}
         given = {name: value for name, value in fields.items() if value}
         requested = PreviewSettings(project=project, enabled=True, **(kept | given))
         if not requested.domain:

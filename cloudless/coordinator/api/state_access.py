@@ -28,11 +28,11 @@ from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.coordinator.state.group_commit import Committed, Committer, PreconditionFailed, with_request
 from cloudless.coordinator.state.idempotency_record_buffer import UnrecordedRequests
 from cloudless.core import keys
-from cloudless.core.identity.ci_data_guard import authorize_write
 from cloudless.core.model import AutopilotRecord, EventRecord, RequestRecord, SchedulerRecord, Severity
 from cloudless.core.name_patterns import REQUEST_ID_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.previews.write_guard import guard_write
+from cloudless.core.protection.ci_data_guard import authorize_write
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import revision_of

@@ -88,7 +88,7 @@ _DENIED_TO_CI = {
     f"{PACKAGE}VolumeBackupService/DeleteVolumeBackups": "delete backups",
     f"{PACKAGE}VolumeBackupService/DisableVolumeBackups": "disable backups",
 }
-"""`ci_data_guard` has the rules that depend on the request."""
+"""`core.protection.ci_data_guard` has the rules that depend on the request."""
 _RANK = {Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
 
 

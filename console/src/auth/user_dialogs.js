@@ -1,6 +1,7 @@
 // The dialogs with which an admin adds users, changes their roles and removes them.
 
-import { ApiError, get } from "../api.js";
+import { rejection } from "../operations/requests.js";
+import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
 import { askForLink, askToSend } from "./forms.js";
 
 const ROLES = [
@@ -29,32 +30,18 @@ function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [] } = {}) {
       name: "namespaces", label: "Projects", required: false, value: namespaces.join(", "),
       hint: "Separate names with commas, or enter * for all projects. Leave this field empty for an admin.",
     },
-    { name: "shareData", label: "Let an operator read volumes that were cloned from elsewhere", type: "checkbox" },
+    SHARE_DATA_FIELD,
   ];
-}
-
-function refuse(detail) {
-  return new ApiError({ detail }, 400);
 }
 
 async function toGrant({ role, namespaces: text, shareData }) {
   if (text.trim() === "*") return { role, namespaces: [] };
   const namespaces = text.split(/[\s,]+/).filter(Boolean);
   if (!namespaces.length && role !== "ROLE_ADMIN") {
-    throw refuse("Enter the projects in which this role applies, or * for all projects.");
+    throw rejection("Enter the projects in which this role applies, or * for all projects.");
   }
-  if (role === "ROLE_OPERATOR" && !shareData) await rejectForeignClones(namespaces);
+  await confirmClonedData({ role, namespaces }, shareData);
   return { role, namespaces };
-}
-
-async function rejectForeignClones(namespaces) {
-  for (const { namespace, name, restore } of (await get("/v1/volumes")).volumes) {
-    const source = restore?.source?.namespace;
-    if (source && namespaces.includes(namespace) && !namespaces.includes(source)) {
-      throw refuse(`Volume ${namespace}/${name} is a clone from project ${source}. An operator can read all its data, `
-        + "including any database password. To allow this, select the checkbox.");
-    }
-  }
 }
 
 function userPath(name) {

@@ -1,6 +1,7 @@
 // List, create and revoke the credentials of CI pipelines.
 
 import { get } from "../api.js";
+import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { moment, word } from "../format.js";
@@ -57,6 +58,7 @@ function openCreate(refresh) {
       const namespaces = splitList(values.projects);
       const [api, join] = [values.api, values.join].map(parseAddresses);
       if (!api.length) throw rejection("Enter at least one coordinator address.");
+      await confirmClonedData({ role, namespaces }, values.shareData);
       const { pins, expiresAtMs } = await write({ name, role, namespaces, ttlS: values.days * DAY_S, csrPem });
       const namespace = namespaces.length === 1 ? namespaces[0] : "";
       showInfo(`CI credential ${name}`, stack(
@@ -78,6 +80,7 @@ const buildFields = (addresses) => [
     name: "join", label: "Enrollment addresses (optional)", required: false,
     hint: "The default is port 8070 on each coordinator's host.",
   },
+  SHARE_DATA_FIELD,
 ];
 
 function openRevoke(name, refresh) {

@@ -1,6 +1,7 @@
 // The settings tab for join tokens and CI credentials.
 
 import { get } from "../api.js";
+import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { moment, word } from "../format.js";
@@ -31,6 +32,7 @@ const FIELDS = [
     hint: "Names, or prefixes that end in *. A token for an exact name can replace the identity with that name.",
   },
   { name: "description", label: "Description (optional)", required: false },
+  SHARE_DATA_FIELD,
 ];
 
 export function tokensTab(context) {
@@ -72,9 +74,10 @@ function openCreate(refresh) {
     title,
     fields: FIELDS,
     verb: "Create",
-    async run({ role, projects, ...values }) {
+    async run({ role, projects, shareData, ...values }) {
       const names = splitList(values.names);
       const request = { ...values, role: `ROLE_${role.toUpperCase()}`, names, namespaces: splitList(projects) };
+      await confirmClonedData(request, shareData);
       const { id, token, expiresAtMs } = await write(request);
       showInfo(`Join token ${id}`, stack(
         h("p", {}, `The token cannot be shown again, and it expires at ${moment(expiresAtMs)}.`),

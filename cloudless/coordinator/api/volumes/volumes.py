@@ -20,7 +20,6 @@ from cloudless.coordinator.api.state_access import (
 )
 from cloudless.coordinator.api.volumes.volume_sizes import Measurer, measure_sizes
 from cloudless.coordinator.identity.caller import may_see, require_allowed
-from cloudless.core.identity.ci_data_guard import authorize_deletion
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.orchestration.volumes.move_requests import (
     VolumeMovePlan,
@@ -30,6 +29,7 @@ from cloudless.core.orchestration.volumes.move_requests import (
     plan_volume_move,
 )
 from cloudless.core.plan import Change
+from cloudless.core.protection.ci_data_guard import authorize_deletion
 from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state import View
 from cloudless.core.text.folder_names import find_folder_path

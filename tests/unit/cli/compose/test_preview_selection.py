@@ -7,8 +7,10 @@ from cloudless.cli.commands.compose.deploy import down
 from cloudless.cli.compose.preview_hints import select_preview_in_messages
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.progress import report, reporting_to
+from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.model import PreviewRecord
 from cloudless.errors import Conflict
+from tests.unit.cli.compose.projects import write
 
 
 @pytest.mark.parametrize(
@@ -41,3 +43,14 @@ def test_the_url_is_available_for_interpolation(tmp_path):
     assert choice.resolve_namespace(choice.load()) == "shop--pr-1"
     choice.preview_record = PreviewRecord(namespace="shop--pr-1", host="pr-1.p.test")
     assert choice.load().document["services"]["web"]["environment"] == {"URL": "https://pr-1.p.test"}
+
+
+@pytest.mark.parametrize("copied", [[], ["preview-login"]])
+def test_up_warns_if_nobody_can_sign_in_to_the_preview(compose, cluster, coordinator, copied):
+    record = {"namespace": "shop--pr-1", "project": "shop", "name": "pr-1", "host": "pr-1.p.test", "secrets": copied}
+    coordinator.answer(rpc.PREPARE_PREVIEW, rpc.PREPARE_PREVIEW.response(preview=record))
+    coordinator.answer(rpc.LIST_PREVIEWS, rpc.LIST_PREVIEWS.response(settings=[{"project": "shop"}]))
+    coordinator.answer(rpc.LIST_SECRETS, rpc.LIST_SECRETS.response(secrets=[{"name": "preview-login"}]))
+    write({"web": {"image": "x"}})
+    printed = compose("up", "-d", "--preview", "pr-1").stderr
+    assert ("nobody can sign in" in printed, "previews have no internet access" in printed) == (not copied, True)

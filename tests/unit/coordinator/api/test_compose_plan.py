@@ -32,7 +32,11 @@ from cloudless.core.model import (
     ClusterRecord,
     NodeStatus,
     Reachability,
+    RestorePhase,
+    RestoreSource,
     Role,
+    VolumeRecord,
+    VolumeRestore,
 )
 from cloudless.errors import InvalidSpec, TooLarge
 from cloudless.rpc.v1.compose_pb2 import PlanComposeRequest
@@ -547,6 +551,18 @@ async def test_a_viewer_gets_no_value_and_no_false_change_or_risk(coordinator):
         return str(response).replace(value, "GUESS")
 
     assert await guess("Summer-2027") == await guess("Winter-2026")
+
+
+async def test_the_first_use_of_a_clone_is_a_risk_unless_all_networks_are_internal(coordinator):
+    source = RestoreSource(repository_id="", snapshot_id="s", volume="data", namespace="production")
+    restore = VolumeRestore(order="o", id="d", source=source, phase=RestorePhase.COMPLETED)
+    volume = VolumeRecord(namespace="shop", name="data", id="d", node_id="n1", restore=restore)
+    await coordinator.service.cluster.put(keys.volume("shop", "data"), volume)
+    await coordinator.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
+    text = "services: {web: {image: x, volumes: ['data:/data'], networks: [inner]}}\nvolumes: {data: }\n"
+    (risk,) = (await coordinator.plan(text + "networks: {inner: }")).risks
+    assert risk.startswith("volume data is a clone of production/data")
+    assert not (await coordinator.plan(text + "networks: {inner: {internal: true}}")).risks
 
 
 async def test_shared_volumes_cause_one_warning(coordinator):

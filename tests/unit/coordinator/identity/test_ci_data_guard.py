@@ -10,9 +10,9 @@ from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.core import keys
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.identity.authorization import Allowed, Caller, authorize_method
-from cloudless.core.identity.ci_data_guard import authorize_write
 from cloudless.core.model import NamespaceRecord, PreviewRecord, Role
 from cloudless.core.plan import Change, PutRecord
+from cloudless.core.protection.ci_data_guard import authorize_write
 from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Denied

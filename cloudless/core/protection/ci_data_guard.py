@@ -2,7 +2,7 @@
 
 A credential deploys code, so it can always read and change the files in a volume. It must therefore be unable to delete
 or weaken what would undo such a change. `authorize_write` checks every API write, whichever handler has planned it, and
-`authorization` denies the calls that only delete or disable backups. The data of previews is disposable.
+`identity.authorization` denies the calls that delete or disable backups. The data of previews is disposable.
 """
 
 from __future__ import annotations
