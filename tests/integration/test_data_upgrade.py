@@ -1,6 +1,7 @@
 """What release 0.14 has deployed keeps running after the upgrade, and gets the safe defaults when it changes."""
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -80,6 +81,9 @@ def test_state_of_global_services_and_manifests_survives_the_upgrade_and_updates
     plan = shell.compose("plan", code=1)
     assert [line.split()[0] for line in plan.stdout.splitlines() if "would be" in line] == ["workload/state/report"]
     assert "moves from UTC to Asia/Tokyo" in plan.stderr
+    output = shell.compose("up", "-d").stderr
+    assert re.search(r"report is scheduled; the next run is at \d+-02-29 09:00 Asia/Tokyo", output)
+    assert list_running_tasks() == tasks
 
     for seconds in ("998", "999"):
         deploy(shell, seconds)
