@@ -78,6 +78,21 @@ def test_a_held_rollout_is_a_success_only_if_the_request_is_fulfilled(
     assert (result.exit_code, "a user must continue" in result.stderr) == (code, True)
 
 
+def test_a_rollback_during_the_wait_for_another_workload_is_a_failure(coordinator):
+    answer(coordinator, rpc.SET_SECRET, workloads=["web", "api"])
+    state = {"api": rollout_of("PROGRESSING")}
+
+    def get_rollout(request):
+        if request.name == "api":
+            return state["api"]
+        state["api"] = rollout_of("COMPLETED", generation=3, rollback_of=2, reason="it was rolled back")
+        return rollout_of("COMPLETED")
+
+    coordinator.answer(rpc.GET_ROLLOUT, get_rollout)
+    result = invoke(coordinator, "secret set key -f -")
+    assert (result.exit_code, "api: it was rolled back" in result.stderr) == (10, True)
+
+
 @pytest.mark.parametrize(("state", "code"), [("SUCCEEDED", 0), ("FAILED", 10)])
 def test_the_exit_code_reports_the_run(coordinator, state, code):
     answer(coordinator, rpc.START_RUN, number=1)

@@ -119,7 +119,7 @@ def test_a_closed_pipe_does_not_change_the_exit_code(coordinator, start, closed_
 
 
 def test_a_closed_pipe_does_not_abort_a_series_of_changes(coordinator, start, closed_pipe):
-    assert finish(start("workload delete a b c", stdout=closed_pipe, stderr=closed_pipe))[0] == 0
+    assert finish(start("workload delete a b c --no-wait", stdout=closed_pipe, stderr=closed_pipe))[0] == 0
     assert [request.name for request in coordinator.requests] == ["a", "b", "c"]
 
 
