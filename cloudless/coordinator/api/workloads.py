@@ -266,7 +266,8 @@ class WorkloadHandlers:
 
     async def _find_risks(self, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> list[Risk]:
         is_project = all(PROJECT_LABEL in manifest.labels for manifest in manifests)
-        is_compose_command = is_project and any(map(request.HasField, ("compose", "images", "source")))
+        has_compose_fields = request.HasField("compose") or request.HasField("images") or request.HasField("source")
+        is_compose_command = is_project and has_compose_fields
         if self._risks is None or request.dry_run or is_compose_command:
             return []
         return await self._risks.check_manifests(manifests, _get_origin(request), request.accepted_risks)

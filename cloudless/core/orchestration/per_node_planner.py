@@ -286,4 +286,4 @@ class PerNodeReconciler(SlotReconciler):
             self.changes.append(assign_hostname(self.view, self.workload.record, start))
         else:
             self.unplaced.append((number, outcome.diagnosis))
-            self._report_unavailable_volume(start_request.slot, binding.place)
+            self._report_unavailable_volume(start_request.slot, outcome.request.volume_location)

@@ -9,10 +9,10 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.releases.uploads import list_uploads
-from cloudless.client.compose.safeguards.database_changes import CHECK_TIMEOUT_S
 from cloudless.client.operations.backups.volumes.restores import cancel_restore
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import get_volume
+from cloudless.client.operations.workloads.risks import CHECK_TIMEOUT_S
 from cloudless.client.progress import report, report_step
 from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import CONTINUE_DATA_UPGRADE, START_DATA_UPGRADES

@@ -44,7 +44,7 @@ class ReplacedSecret(NamedTuple):
 class FolderDeletion(NamedTuple):
     """The files that a new version of the writable folder `directory` deletes from `volume`.
 
-    `irreplaceable` are those of the `paths` that neither Git nor a build can produce again. With an `error`, the files
+    `irreplaceable` lists the `paths` that neither Git nor a build can produce again. With an `error`, the files
     are unknown.
     """
 
