@@ -23,7 +23,11 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.stored_record import find_hand_back
 from cloudless.client.compose.hand_back.volume_replacement import VolumeReplacement
 from cloudless.client.compose.local_docker import docker_project
-from cloudless.client.compose.safeguards.local_docker_data import LocalProject, find_local_project
+from cloudless.client.compose.safeguards.local_docker_data import (
+    LocalProject,
+    confirm_unreadable_docker,
+    find_local_project,
+)
 from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.conversion import select_services
 from cloudless.core.compose.plan.manifests import list_values
@@ -65,6 +69,8 @@ def decide_takeover(deployment: Deployment, take_over: bool | None) -> Takeover 
     """
     if (record := find_hand_back(deployment)) is not None:
         return _decide_after_hand_back(deployment, record, take_over)
+    if take_over is None:
+        confirm_unreadable_docker(deployment)
     takeover = find_takeover(deployment, again=bool(take_over))
     if takeover is None or take_over is False:
         return takeover

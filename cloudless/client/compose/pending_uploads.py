@@ -14,7 +14,6 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.project_resources import (
     Values,
-    is_push_skipped,
     list_images_to_push,
     warn_about_unavailable_images,
 )
@@ -102,7 +101,7 @@ def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iter
         users = _find_dependent_services(deployment, "folder", name)
         if name not in digests:
             yield Difference(f"{folder.path} would be pushed", users)
-        elif not folder.missing and not is_push_skipped(deployment.client, deployment.namespace, folder):
+        elif not folder.missing:
             try:
                 tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory)
                 if tree is not None and digest_of(encode_index(tree.index)) != digests[name]:

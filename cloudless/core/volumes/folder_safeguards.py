@@ -15,6 +15,7 @@ Afterwards, the protected files are treated as if tasks had created them.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from posixpath import basename, splitext
@@ -90,19 +91,26 @@ def predict_deletions(applied: Index, new: Index, is_sqlite: Callable[[str], boo
 
 
 def find_replaced_assets(applied: Index, new: Index) -> set[str]:
-    """Return the removed scripts and style sheets in whose place a build has put others, usually with a new hash."""
+    """Return the removed files in whose place a build has put others, usually with a new hash in their names.
+
+    These are scripts and style sheets in a directory that gets new ones, and any other file there that has a successor.
+    A subdirectory that exists in only one version counts as a part of its parent, because its name may be a hash too.
+    """
     old_paths = {entry.path for entry in applied}
     new_paths = {entry.path for entry in new}
+    common = old_paths & new_paths
 
-    def find_common_directory(path: str) -> str:
+    def locate(path: str) -> str:
         return next(parent for parent in list_ancestors(path) if parent == ROOT or parent in common)
 
-    def select_assets(paths: set[str]) -> list[str]:
-        return [path for path in sorted(paths) if splitext(path)[1] in _ASSET_SUFFIXES]
+    def strip_hash(path: str) -> tuple[str, str, str]:
+        return locate(path), re.split(r"[.-]", basename(path))[0], splitext(path)[1]
 
-    common = old_paths & new_paths
-    rebuilt = set(map(find_common_directory, select_assets(new_paths - common)))
-    return {path for path in select_assets(old_paths - common) if find_common_directory(path) in rebuilt}
+    added = sorted(new_paths - common)
+    rebuilt = {locate(path) for path in added if path.endswith(_ASSET_SUFFIXES)}
+    successors = set(map(strip_hash, added))
+    candidates = (path for path in sorted(old_paths - common) if locate(path) in rebuilt)
+    return {path for path in candidates if path.endswith(_ASSET_SUFFIXES) or strip_hash(path) in successors}
 
 
 def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:

@@ -14,17 +14,19 @@ from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.identity.git_checkout import list_tracked_files
 from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
-from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
+from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS, WHO_AM_I
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import Blob, digest_of, encode_index, list_blobs
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.safeguards.facts import FolderDeletion
 from cloudless.core.compose.safeguards.folder_deletions import list_irreplaceable
+from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.volumes.database_detection import SQLITE_HEADER
 from cloudless.core.volumes.folder_safeguards import predict_deletions
 from cloudless.errors import CloudlessError, Denied
 from cloudless.rpc.v1.artifact_pb2 import Artifact, ListArtifactsRequest
+from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_FOLDER
 
 LISTED_FILES_MAX = 50
@@ -74,7 +76,9 @@ def _predict_deletion(deployment: Deployment, folder: Folder) -> FolderDeletion 
     if not paths:
         return None
     tracked = list_tracked_files(folder.path, deployment.last_source.commit)
-    irreplaceable = list_irreplaceable(paths, deployed, tree.index, tracked=tracked, uploader=newest.pushed_by)
+    is_ci_job = deployment.client.call(WHO_AM_I, WhoAmIRequest()).credential_expires_at_ms > 0
+    is_pipeline = is_ci_job and newest.pushed_by.startswith(f"{IdentityKind.CI.value}/")
+    irreplaceable = list_irreplaceable(paths, deployed, tree.index, tracked=tracked, is_pipeline=is_pipeline)
     return FolderDeletion(folder.name, folder.path, paths, irreplaceable)
 
 

@@ -10,6 +10,7 @@ from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.local_docker import docker_cli, docker_project
 from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.compose.takeover.decision import find_decision
+from cloudless.client.operations.artifacts.docker_socket import find_docker_socket
 from cloudless.client.progress import warn
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
@@ -34,7 +35,8 @@ class LocalProject:
 def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalProject | None:
     """Find the containers and volumes that a takeover could migrate.
 
-    Return None if there are none, or if the user has already decided. If `again` is true, decisions are ignored.
+    Return None if there are none, or if the user has already decided. If `again` is true, the user has requested a
+    takeover: decisions are ignored, and an unreachable Docker raises Unavailable in the first deployment.
     """
     if deployment.preview:  # A preview gets its data from the cluster.
         return None
@@ -43,6 +45,8 @@ def find_local_project(deployment: Deployment, *, again: bool = False) -> LocalP
         has_volumes = bool(deployment.full_conversion.prerequisites.volumes)
         names = docker_project.list_volume_names() if has_volumes and docker_cli.is_installed() else []
     except Unavailable as error:
+        if again and not deployment.deployed.services:
+            raise
         if not deployment.deployed.services:
             warn(f"cannot check whether the project exists in the local Docker: {error.message}")
         return None
@@ -77,6 +81,20 @@ def confirm_without_local_data(deployment: Deployment, local: LocalProject) -> N
     )
     remedy = "to copy the data to the cluster, run `cloudless compose up --take-over`"
     deployment.review.confirm([Risk(RiskKind.EMPTY_VOLUME, problem, remedy)])
+
+
+def confirm_unreadable_docker(deployment: Deployment) -> None:
+    """Request a confirmation if a new project may have data in a Docker that the user cannot access."""
+    is_new = not (deployment.record.name or deployment.deployed.services or deployment.volumes)
+    if deployment.preview or not (is_new and deployment.full_conversion.prerequisites.volumes):
+        return
+    if (docker := find_docker_socket()) is not None and docker.is_denied:
+        problem = (
+            f"project {deployment.project.name} would start with empty volumes, although Docker on this machine may "
+            "have its data, which your user may not read"
+        )
+        remedy = "run the command as a member of the group `docker`, or add --no-take-over if Docker has no such data"
+        deployment.review.confirm([Risk(RiskKind.EMPTY_VOLUME, problem, remedy)])
 
 
 def find_anonymous_sources(deployment: Deployment, containers: list[docker_project.Container]) -> dict[str, str]:

@@ -9,7 +9,11 @@ from typing import Protocol
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.hand_back.stored_record import require_no_hand_back
-from cloudless.client.compose.safeguards.local_docker_data import confirm_without_local_data, find_local_project
+from cloudless.client.compose.safeguards.local_docker_data import (
+    confirm_unreadable_docker,
+    confirm_without_local_data,
+    find_local_project,
+)
 from cloudless.client.compose.takeover.decision import TakeoverDecision, save_decision
 
 
@@ -45,6 +49,7 @@ class TakeoverHook:
     def decide(self, deployment: Deployment) -> PlannedTakeover | None:
         """Decide whether `up` migrates a local Docker Compose project. Return None if there is nothing to decide."""
         require_no_hand_back(deployment)
+        confirm_unreadable_docker(deployment)
         local = find_local_project(deployment)
         if local is None:
             return None

@@ -40,6 +40,11 @@ class DockerSocket:
     def __init__(self, path: str) -> None:
         self._path = path
 
+    @property
+    def is_denied(self) -> bool:
+        """Whether the socket exists, but the current user may not connect to it."""
+        return os.path.exists(self._path) and not os.access(self._path, os.W_OK)
+
     def check_login(self, login: Mapping[str, str]) -> None:
         """Make the engine log in to a registry. The engine does not store the credentials."""
         with self._request("POST", "/auth", body=json.dumps(login), headers={"Content-Type": "application/json"}):

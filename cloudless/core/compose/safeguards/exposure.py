@@ -16,6 +16,7 @@ from cloudless.core.network.external_access.open_ports import (
     list_public_databases,
 )
 from cloudless.core.network.external_access.route_bypasses import list_route_bypasses
+from cloudless.core.volumes.database_ports import identify_database
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +36,7 @@ class ExposureChange:
 
 def find_exposed_services(facts: SafeguardFacts) -> Iterator[Risk]:
     for service, manifest in facts.manifests.items():
-        if manifest["spec"].get("ports"):
+        if manifest["spec"].get("ports") or manifest["spec"].get("hostNetwork"):
             previous = facts.previous.get(service)
             change = ExposureChange(
                 name=service,
@@ -48,7 +49,8 @@ def find_exposed_services(facts: SafeguardFacts) -> Iterator[Risk]:
 
 
 def find_exposure_risks(change: ExposureChange) -> list[Risk]:
-    return [*_find_public_databases(change), *_find_port_bypasses(change), *_find_route_bypasses(change)]
+    databases = list(_find_public_databases(change)) or _find_host_network_database(change)
+    return [*databases, *_find_port_bypasses(change), *_find_route_bypasses(change)]
 
 
 def _find_public_databases(change: ExposureChange) -> Iterator[Risk]:
@@ -58,6 +60,22 @@ def _find_public_databases(change: ExposureChange) -> Iterator[Risk]:
         if opened.mapping not in mappings:
             problem = f"{change.subject} would open {database} to everyone on {opened}"
             yield Risk(RiskKind.PUBLIC_DATABASE, problem, opened.describe_fix(is_compose=change.is_compose))
+
+
+def _find_host_network_database(change: ExposureChange) -> list[Risk]:
+    """A server in the node's network listens on its addresses although it declares no port."""
+    database = _identify_host_network_database(change.after)
+    if not database or change.after.ports or (change.before and _identify_host_network_database(change.before)):
+        return []
+    setting = "`network_mode: host`" if change.is_compose else "`hostNetwork`"
+    problem = f"{change.subject} would open {database} to everyone, because it uses the network of its node"
+    return [Risk(RiskKind.PUBLIC_DATABASE, problem, f"remove {setting}, or make its command bind to 127.0.0.1")]
+
+
+def _identify_host_network_database(spec: WorkloadSpec) -> str:
+    command = " ".join((*spec.command, *spec.args))
+    is_local = "127.0.0.1" in command or "localhost" in command
+    return identify_database(spec, 0) if spec.container.host_network and not is_local else ""
 
 
 def _find_port_bypasses(change: ExposureChange) -> Iterator[Risk]:

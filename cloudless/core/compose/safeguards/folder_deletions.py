@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Sequence
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
-from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.volumes.folder_safeguards import find_replaced_assets
 
@@ -15,13 +14,13 @@ _LISTED_MAX = 5
 
 
 def list_irreplaceable(
-    paths: Sequence[str], deployed: Index, new: Index, *, tracked: Collection[str], uploader: str
+    paths: Sequence[str], deployed: Index, new: Index, *, tracked: Collection[str], is_pipeline: bool
 ) -> list[str]:
     """Return the deleted `paths` that are neither `tracked` by Git nor build output.
 
-    `uploader` has pushed the `deployed` version. Whatever a CI job uploads comes from its checkout or its build.
+    With `is_pipeline`, CI jobs upload both versions, so every file comes from a checkout or a build.
     """
-    if uploader.startswith(f"{IdentityKind.CI.value}/"):
+    if is_pipeline:
         return []
     assets = find_replaced_assets(deployed, new)
     return [path for path in paths if path not in tracked and path not in assets]

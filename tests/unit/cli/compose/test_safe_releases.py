@@ -92,8 +92,8 @@ def test_up_succeeds_if_a_crashing_service_recovers(coordinator, compose, monkey
     ("state", "protections", "rollbacks"), [("DONE", [], 0), ("SKIPPED", [{"workload": "db"}], 0), ("SKIPPED", [], 1)]
 )
 def test_the_rollback_flag_never_downgrades_a_protected_service(coordinator, state, protections, rollbacks):
-    answer_decision(coordinator, state, protections=protections)
     answer_rollback(coordinator)
+    answer_decision(coordinator, state, protections=protections)
     assert run(coordinator, "compose", "up", "-d", "--rollback-on-failure").exit_code == 10
     assert len(list_committed(coordinator)) == rollbacks
 

@@ -19,6 +19,7 @@ from tests.unit.cli.compose.projects import write
 
 GIT = shutil.which("git")
 CLUSTER_ID = "0123456789012e45"
+ROUTER = "traefik.http.routers.web"
 DATABASE = {"db": {"image": "x", "environment": {"POSTGRES_PASSWORD": "${PW}"}}}
 
 
@@ -204,6 +205,9 @@ def test_a_secret_is_not_replaced_although_the_confirmation_is_off(up):
         ({"environment": {"STRIPE_KEY": "$STRIPE_KEY"}}, "STRIPE_KEY=", "STRIPE_KEY"),
         ({"environment": {"POSTGRES_PASSWORD": "${PW}"}}, "", "PW"),
         ({"environment": {"URL": "${URL}"}}, "URL=postgres://app:${DB_PASS}@db", "DB_PASS"),
+        ({"environment": ["A=${DB_PASSWORD_ROOT}"]}, "", "DB_PASSWORD_ROOT"),
+        ({"ports": ["${BIND_IP}:8000:80"]}, "", "BIND_IP"),
+        ({"expose": [80], "labels": [f"{ROUTER}.rule=Host(`a.test`)", ROUTER + ".middlewares=${LOGIN}"]}, "", "LOGIN"),
         ({"command": "redis-server --requirepass ${REDIS_PASSWORD}"}, "", "REDIS_PASSWORD"),
     ],
 )
@@ -217,7 +221,7 @@ def test_an_unset_secret_is_confirmed_once_even_in_the_first_deployment(up, sett
 
 
 def test_optional_secrets_and_other_variables_stay_empty(up, cluster):
-    names = "COOKIE_DOMAIN", "PASSWORD_MIN_LENGTH", "CACHE_BYPASS", "SSH_PUBLIC_KEY", "MONKEY"
+    names = "COOKIE_DOMAIN", "PASSWORD_MIN_LENGTH", "TOKEN_URL", "CACHE_BYPASS", "SSH_PUBLIC_KEY", "MONKEY"
     entries = [*(f"{name}=${{{name}}}" for name in names), "SMTP_PASSWORD=${SMTP_PASSWORD:-}", "API_TOKEN"]
     write({"web": {"image": "x", "environment": entries}})
     up("")

@@ -297,3 +297,17 @@ def test_the_library_does_not_leave_data_in_the_local_docker_behind_without_a_co
 
 def test_a_preview_ignores_the_data_in_the_local_docker(orders):
     assert find_local_project(SimpleNamespace(preview=PreviewRecord(namespace="shop--pr-1"))) is None
+
+
+@pytest.mark.parametrize(("options", "code"), [((), 5), (("--take-over",), 3), (("--no-take-over",), 0)])
+def test_a_new_project_does_not_start_empty_because_docker_denies_access(
+    compose, cluster, tmp_path, monkeypatch, options, code
+):
+    (tmp_path / "bin/docker").write_text('#!/bin/sh\n[ "$1" = context ] && echo "$DOCKER_HOST"')
+    (tmp_path / "bin/docker").chmod(0o755)
+    (tmp_path / "none.sock").touch()
+    access = os.access
+    monkeypatch.setattr(os, "access", lambda path, mode: not str(path).endswith(".sock") and access(path, mode))
+    write({"db": {"image": "x", "volumes": ["data:/data"]}}, volumes={"data": None})
+    compose("up", "-d", *options, code=code)
+    assert bool(cluster.workloads) == (code == 0)

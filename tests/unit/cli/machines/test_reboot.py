@@ -56,7 +56,7 @@ def test_the_plan_names_the_moved_volumes_whose_tasks_stop_without_a_quorum(monk
 
 @pytest.mark.parametrize("command", ["reboot --all", "retire h1"])
 def test_nothing_changes_without_confirmation(world, command):
-    assert "nothing was changed" in world.run(command).stderr
+    assert "add --yes" in world.run(command).stderr
     assert json.loads(world.run(f"{command} -y --dry-run -o json").stdout)["dryRun"]
     assert not world.changes
 

@@ -7,6 +7,7 @@ import pytest
 
 import cloudless
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.compose.names import STOPPED_ANNOTATION
 from cloudless.errors import AgentUnreachable, Conflict, InvalidSpec, NotFound, UserError
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.compose.conftest import cluster, coordinator, folder  # noqa: F401
@@ -197,7 +198,9 @@ def test_history_returns_the_releases_newest_first(fake, compose):
 
 def test_a_rollback_to_a_different_volume_must_be_accepted(fake, compose):
     changes = [{"service": "db", "action": "changed"}]
-    hold(fake[0], service("db"))
+    stopped = service("db")
+    stopped.record.annotations[STOPPED_ANNOTATION] = "1"
+    hold(fake[0], stopped)
     answer_rollback(fake[0], changes=changes, volume_changes=["service db would use volume old"])
     with pytest.raises(Conflict, match="would use volume old"):
         compose.rollback("shop", assume_yes=True)

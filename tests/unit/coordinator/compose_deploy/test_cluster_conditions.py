@@ -55,7 +55,7 @@ async def test_a_full_store_rejects_a_deployment_but_not_a_removal(shop):
     cluster, revision = shop.service.cluster, shop.view.revision
     cluster.memory.full = True
     with pytest.raises(NoSpace):
-        await shop.deploy("services: {other: {image: x}}", remove_orphans=True)
+        await shop.deploy("services: {other: {image: x}}", remove_orphans=True, confirmed=True)
     assert shop.view.revision == revision
     assert [list((await shop.remove(plan_revision=revision)).workloads) for _ in range(2)] == [["db"], []]
     await cluster.committer.commit(Change(deletes=(keys.volume("shop", "data"),)), timeout_s=DEADLINE_S)

@@ -17,10 +17,10 @@ def build_index(paths):
     return (*(Entry(path=path, kind=EntryKind.DIRECTORY) for path in directories), *files)
 
 
-def predict(before, after, tracked=(), uploader="person/ada"):
+def predict(before, after, tracked=(), is_pipeline=False):
     deployed, new = build_index(before), build_index(after)
     deleted = predict_deletions(deployed, new, lambda path: False)
-    return deleted, list_irreplaceable(deleted, deployed, new, tracked=tracked, uploader=uploader)
+    return deleted, list_irreplaceable(deleted, deployed, new, tracked=tracked, is_pipeline=is_pipeline)
 
 
 @pytest.mark.parametrize(("count", "kept"), [(1000, 500), (4, 0), (1000, 999)])
@@ -34,14 +34,19 @@ def test_a_tracked_file_is_replaceable():
     assert predict(["a.php", "b.php", "c.jpg"], ["a.php"], tracked={"b.php"}) == (["b.php", "c.jpg"], ["c.jpg"])
 
 
-def test_whatever_a_ci_job_has_uploaded_is_replaceable():
-    assert predict(["index.html", "logo.1.png"], ["index.html"], uploader="ci/shop") == (["logo.1.png"], [])
+def test_a_pipeline_may_delete_whatever_it_has_uploaded():
+    assert predict(["index.html", "logo.1.png"], ["index.html"], is_pipeline=True) == (["logo.1.png"], [])
 
 
 @pytest.mark.parametrize("pattern", ["assets/{name}.{build}.js", "static/{build}/{name}.css"])
 def test_all_rebuilt_assets_are_deleted_without_a_question(pattern):
     old, new = ([pattern.format(name=name, build=build) for name in "abcdefgh"] for build in ("f00", "ba7"))
     assert predict(old, new) == (old, [])
+
+
+def test_another_file_beside_rebuilt_scripts_needs_a_successor():
+    old, new = ([f"app.{build}.js", f"app.{build}.js.gz", f"logo-{build}.svg"] for build in ("f00", "ba7"))
+    assert predict([*old, "invoice-17.pdf"], new)[1] == ["invoice-17.pdf"]
 
 
 def test_a_script_without_a_replacement_is_irreplaceable():

@@ -51,6 +51,7 @@ def site(*routes, ports=()):
         ({"command": "sh -c 'exec mongod --port 7000'", "ports": ["7000:7000"]}, "MongoDB"),
         ({"image": "mariadb", "ports": [{"target": 3306, "published": 3306, "mode": "host"}]}, "MariaDB"),
         ({"image": "memcached", "ports": ["11211:11211/udp"]}, "Memcached"),
+        ({"image": "redis:7", "network_mode": "host"}, "Redis"),
         ({"image": "shop-db", "ports": ["15432:5432"]}, "PostgreSQL"),
         ({"image": "shop-elasticsearch", "ports": ["9200:9200"]}, "Elasticsearch"),
         ({"environment": {"discovery.type": "single-node"}, "ports": ["9200:9200"]}, "Elasticsearch"),
@@ -62,6 +63,10 @@ def test_a_new_database_port_is_a_risk_once(find_risks, service, database, front
     assert risk.kind == DATABASE
     assert f"service app would open {database} to everyone" in risk.problem
     assert find_risks({**service, "labels": {"changed": "yes"}}, service, front_end=front_end) == []
+
+
+def test_a_database_in_the_host_network_may_bind_to_the_loopback_address(find_risks):
+    assert find_risks({"image": "redis:7", "network_mode": "host", "command": "--bind 127.0.0.1"}) == []
 
 
 def test_the_remedy_names_the_alternatives(find_risks):

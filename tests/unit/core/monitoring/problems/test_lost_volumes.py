@@ -91,7 +91,7 @@ def shop():
 
 def test_the_guide_lists_the_commands_that_these_tests_run():
     guide = (ROOT / "docs" / "guides" / "recovery.md").read_text(encoding="utf-8")
-    assert "scale shop/web 0 --wait\ncloudless volume delete shop/uploads\ncloudless volume import shop/" in guide
+    assert "scale shop/web 0\ncloudless volume delete shop/uploads\ncloudless volume import shop/" in guide
 
 
 @pytest.mark.parametrize("released", ["no", "while scaled down", "and started empty"])
