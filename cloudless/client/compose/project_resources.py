@@ -6,18 +6,22 @@ is written anywhere.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
-from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
+from cloudless.client.compose.deployed_project import DeployedProject, read_deployed_project
 from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
-from cloudless.client.compose.placement.folder_sizes import list_pushed_files
+from cloudless.client.compose.writable_folders.unreadable_files import (
+    build_unavailable_error,
+    list_kept_paths,
+    list_unreadable_paths,
+)
 from cloudless.client.operations.artifacts.artifact_push import (
+    BlobNotExported,
     PushedArtifact,
     list_pushed,
     push_folder_tree,
@@ -118,34 +122,26 @@ def push_folders(
 ) -> list[PushedArtifact]:
     uploads = []
     for folder in folders:
-        if is_push_skipped(client, namespace, folder):
+        if kept := sorted(list_kept_paths(client, namespace, folder)):
+            others = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
             warn(
-                f"skipped pushing directory {folder.path} because you do not have permission to read some of its files"
+                f"you do not have permission to read {Path(folder.path, kept[0])}{others}; unreadable files are not "
+                f"pushed, and stay unchanged in volume {folder.name}"
             )
-            folder = replace(folder, missing=True)
         if (tree := read_version(client, namespace, folder, inventory)) is not None:
             with report_step(f"push {folder.path}"):
-                pushed = push_folder_tree(client, namespace, folder.name, tree, pending=pending)
+                try:
+                    pushed = push_folder_tree(client, namespace, folder.name, tree, pending=pending)
+                except BlobNotExported as error:
+                    raise build_unavailable_error(folder) from error
             report_push_warnings(pushed)
             uploads.append(pushed)
     return uploads
 
 
-def is_push_skipped(client: Client, namespace: str, folder: Folder) -> bool:
-    """Return whether `compose up` skips uploading a local folder to the cluster. A folder is skipped if it has
-    unreadable files and its volume already exists.
-    """
-    return has_unreadable_files(folder) and folder.name in list_volumes(client, namespace)
-
-
 def has_unreadable_files(folder: Folder) -> bool:
     """Return whether the current user cannot read some of the files or subdirectories that would be pushed."""
-    if folder.missing or folder.is_file or folder.is_database:
-        return False
-    errors: list[OSError] = []
-    paths = list_pushed_files(folder, errors.append)
-    unreadable = (path for path in paths if not os.access(path, os.R_OK) and not os.path.islink(path))
-    return any(unreadable) or any(isinstance(error, PermissionError) for error in errors)
+    return bool(list_unreadable_paths(folder))
 
 
 def build_images(
