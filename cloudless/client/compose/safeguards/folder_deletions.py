@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.identity.git_checkout import list_tracked_files
-from cloudless.client.compose.project_resources import has_unreadable_files
 from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
 from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS, WHO_AM_I
 from cloudless.core.artifacts.file_index import Index
@@ -38,7 +37,7 @@ def predict_folder_deletions(deployment: Deployment) -> Iterator[FolderDeletion]
     """Yield an entry for each volume from which `up` would delete files."""
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     for name, folder in deployment.conversion.prerequisites.folders.items():
-        if name not in claims or name not in deployment.volumes or folder.missing or has_unreadable_files(folder):
+        if name not in claims or name not in deployment.volumes or folder.missing:
             continue
         try:
             deletion = _predict_deletion(deployment, folder)

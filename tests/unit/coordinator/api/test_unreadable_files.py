@@ -7,12 +7,15 @@ import os
 import tempfile
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.client.compose.project_resources import push_folders
+from cloudless.client.compose.safeguards.folder_deletions import predict_folder_deletions
 from cloudless.client.compose.writable_folders import unreadable_files
 from cloudless.client.operations.artifacts.artifact_inspection import read_index
+from cloudless.client.transport.rpc_catalog import WHO_AM_I
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.errors import Conflict, UserError
@@ -84,6 +87,26 @@ async def test_unreadable_files_come_from_the_mounted_version_and_not_from_a_new
         mounted, newest = (await made.push(html)).digest, (await made.push(None)).digest
         (html / "secret").chmod(0)
         assert await push(made, html, mounted, newest) == [mounted]
+
+
+async def test_only_a_removed_file_is_announced_as_a_deletion(tmp_path, html, monkeypatch):
+    monkeypatch.setattr(f"{predict_folder_deletions.__module__}.list_tracked_files", lambda path, commit: set())
+    async with serving(tmp_path, n1=0) as made:
+        inventory = Inventory(folder_digests={"site": ((await made.push(html)).digest,)})
+        client = Mock(wraps=made.client)
+        client.call = lambda rpc, request: rpc.response() if rpc is WHO_AM_I else made.client.call(rpc, request)
+        deployment = Mock(client=client, namespace="default", inventory=inventory, volumes={"site"})
+        deployment.deployed.services = {}
+        deployment.conversion.manifests = {"web": {"spec": {"volumes": [{"claim": "site"}]}}}
+        deployment.conversion.prerequisites.folders = {"site": Folder(name="site", path=str(html))}
+        (html / "secret").chmod(0)
+        (html / "old.html").unlink()
+
+        def predict():
+            with unprivileged_thread():
+                return [deletion.paths for deletion in predict_folder_deletions(deployment)]
+
+        assert await asyncio.to_thread(predict) == [["old.html"]]
 
 
 async def test_an_unreadable_root_keeps_the_deployed_version(tmp_path, html):
