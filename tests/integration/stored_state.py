@@ -37,7 +37,7 @@ _VOLATILE = re.compile(
     # Cluster problems are never stored, and depend on which nodes are online.
     r"|clusterProblems"
     # The progress of the upload of images and folders to a backup target, which continues in the background.
-    r"|targetWarning"
+    r"|target(Warning|Failed)"
 )
 """Fields that change without any write by a user."""
 _UNPLACED = re.compile(r"(\d+) tasks? ha(?:s|ve) (?:no node|not been scheduled)")

@@ -50,8 +50,9 @@ class AsyncBackups:
         Raises:
             NotFound: The volume does not exist.
             Conflict: There is no target and no other node, or the volume is being moved or restored.
-            BackupError: The backup failed. Or it is stored, but a workload of the volume also writes to a host path
-                that nobody has excluded with `cloudless backup disable --host-path`.
+            BackupError: The backup failed. Or it is stored, but the upload of the cluster state or of one of the
+                project's images or folders has failed. Or a workload of the volume also writes to a host path, an
+                external volume or a network drive that nobody has excluded with `cloudless backup disable --host-path`.
             WaitTimeout: The backup has not finished after `timeout`. It continues.
         """
         return await run_in_thread(lambda: self._blocking.run(name, namespace=namespace, timeout=timeout))

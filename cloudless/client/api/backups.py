@@ -66,14 +66,16 @@ class Backups(SessionBound):
         Raises:
             NotFound: The volume does not exist.
             Conflict: There is no target and no other node, or the volume is being moved or restored.
-            BackupError: The backup failed. Or it is stored, but a workload of the volume also writes to a host path
-                that nobody has excluded with `cloudless backup disable --host-path`.
+            BackupError: The backup failed. Or it is stored, but the upload of the cluster state or of one of the
+                project's images or folders has failed. Or a workload of the volume also writes to a host path, an
+                external volume or a network drive that nobody has excluded with `cloudless backup disable --host-path`.
             WaitTimeout: The backup has not finished after `timeout`. It continues.
         """
         with self._session.operation() as client:
             namespace, name = self._session.resolve_volume(client, name, namespace)
             requested = backups.request_run(client, namespace, name)
             row = backups.wait_for_run(client, namespace, name, requested, timeout, verify=False)
+            backups.require_recoverable([row])
             backups.require_no_omitted_paths(client, namespace, name)
         return _to_backup(row)
 

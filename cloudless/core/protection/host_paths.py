@@ -1,6 +1,7 @@
 """Find the host paths that contain data without a backup, and record the ones that a user has excluded.
 
-Backups never include a host path. A requested backup therefore fails for each such path until a user excludes it.
+Backups never include a host path. A requested backup therefore fails for each such path until a user excludes it. The
+same applies to an external volume or a network drive. If it has no host path, it is identified as WORKLOAD:MOUNT_PATH.
 """
 
 from __future__ import annotations
@@ -25,6 +26,11 @@ _SOCKET_SUFFIXES = (".sock", ".socket")
 class HostPath(NamedTuple):
     workload: str
     path: str
+
+
+def is_excludable(text: str) -> bool:
+    """Return whether a text is an absolute path or WORKLOAD:MOUNT_PATH, and therefore not a volume's name."""
+    return text.startswith("/") or ":/" in text
 
 
 def list_omitted_paths(view: View, namespace: str, volume: str = "") -> list[HostPath]:
@@ -56,10 +62,12 @@ def plan_exclusion(view: View, namespace: str, path: str, *, is_excluded: bool) 
 def _list_data_paths(view: View, namespace: str, volume: str) -> Iterator[HostPath]:
     for record in list_volume_workloads(view, namespace, volume):
         for mount in filter(_is_data_path, record.spec.volumes):
-            yield HostPath(record.name, normpath(mount.host_path))
+            yield HostPath(record.name, normpath(mount.host_path or f"{record.name}:{mount.mount_path}"))
 
 
 def _is_data_path(mount: Volume) -> bool:
-    if not mount.host_path or mount.on_drive or mount.read_only:
+    if mount.on_drive:
+        return not mount.read_only
+    if not mount.host_path or mount.read_only:
         return False
     return not is_system_path(normpath(mount.host_path)) and not mount.host_path.endswith(_SOCKET_SUFFIXES)

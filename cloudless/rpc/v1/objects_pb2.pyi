@@ -6234,6 +6234,7 @@ class StateBackupStatus(_message.Message):
     ARTIFACT_ERROR_FIELD_NUMBER: _builtins.int
     ARTIFACT_FAILURES_FIELD_NUMBER: _builtins.int
     ARTIFACTS_DUE_MS_FIELD_NUMBER: _builtins.int
+    FAILED_ARTIFACTS_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     url: _builtins.str
     attempted_at_ms: _builtins.int
@@ -6256,6 +6257,10 @@ class StateBackupStatus(_message.Message):
     def deleting_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def missing_artifacts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def failed_artifacts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The missing artifacts that the last failed upload has attempted. Since 0.15."""
+
     def __init__(
         self,
         *,
@@ -6278,10 +6283,11 @@ class StateBackupStatus(_message.Message):
         artifact_error: _builtins.str = ...,
         artifact_failures: _builtins.int = ...,
         artifacts_due_ms: _builtins.int = ...,
+        failed_artifacts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact_error", b"artifact_error", "artifact_failures", b"artifact_failures", "artifacts_due_ms", b"artifacts_due_ms", "attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "missing_artifacts", b"missing_artifacts", "missing_since_ms", b"missing_since_ms", "saved_at_ms", b"saved_at_ms", "snapshot_id", b"snapshot_id", "target", b"target", "url", b"url", "volumes_hash", b"volumes_hash"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["artifact_error", b"artifact_error", "artifact_failures", b"artifact_failures", "artifacts_due_ms", b"artifacts_due_ms", "attempted_at_ms", b"attempted_at_ms", "check_count", b"check_count", "damaged_ids", b"damaged_ids", "deleting_ids", b"deleting_ids", "error", b"error", "failed_artifacts", b"failed_artifacts", "failures", b"failures", "maintenance_due_ms", b"maintenance_due_ms", "maintenance_error", b"maintenance_error", "maintenance_failures", b"maintenance_failures", "missing_artifacts", b"missing_artifacts", "missing_since_ms", b"missing_since_ms", "saved_at_ms", b"saved_at_ms", "snapshot_id", b"snapshot_id", "target", b"target", "url", b"url", "volumes_hash", b"volumes_hash"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

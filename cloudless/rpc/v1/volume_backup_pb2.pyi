@@ -991,7 +991,7 @@ class DisableVolumeBackupsRequest(_message.Message):
     namespace: _builtins.str
     """As in EnableVolumeBackupsRequest."""
     volume: _builtins.str
-    """An absolute path instead of a name excludes that host path, which removes it from `omitted_host_paths`. Since 0.15."""
+    """A path from `omitted_host_paths` instead of a name excludes that path, which removes it from the list. Since 0.15."""
     undo: _builtins.bool
     """Remove the exclusion of the host path in `volume`. Since 0.15."""
     @_builtins.property
@@ -1147,6 +1147,7 @@ class BackupRepositoryInfo(_message.Message):
     PATH_FIELD_NUMBER: _builtins.int
     TARGET_WARNING_FIELD_NUMBER: _builtins.int
     TARGET_UPLOADING_FIELD_NUMBER: _builtins.int
+    TARGET_FAILED_FIELD_NUMBER: _builtins.int
     RESTORABLE_PERIODS_FIELD_NUMBER: _builtins.int
     WITHDRAWN_PERIODS_FIELD_NUMBER: _builtins.int
     SCHEDULE_FIELD_NUMBER: _builtins.int
@@ -1165,6 +1166,10 @@ class BackupRepositoryInfo(_message.Message):
     """
     target_uploading: _builtins.bool
     """Set while pushed images or folders are being uploaded to the repository's target. Since 0.12."""
+    target_failed: _builtins.bool
+    """Set if the last upload of the cluster state, or of an image or folder of the repository's namespace, has failed.
+    `target_warning` has the reason. Since 0.15.
+    """
     schedule: _builtins.str
     """The cron expression that applies to the volume in state ACTIVE, and its time zone. Since 0.14."""
     time_zone: _builtins.str
@@ -1187,6 +1192,7 @@ class BackupRepositoryInfo(_message.Message):
         path: _builtins.str = ...,
         target_warning: _builtins.str = ...,
         target_uploading: _builtins.bool = ...,
+        target_failed: _builtins.bool = ...,
         restorable_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
         withdrawn_periods: _abc.Iterable[Global___RestorablePeriod] | None = ...,
         schedule: _builtins.str | None = ...,
@@ -1194,7 +1200,7 @@ class BackupRepositoryInfo(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "_time_zone", b"_time_zone", "repository", b"repository", "schedule", b"schedule", "time_zone", b"time_zone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "_time_zone", b"_time_zone", "next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "schedule", b"schedule", "state", b"state", "target_uploading", b"target_uploading", "target_warning", b"target_warning", "time_zone", b"time_zone", "withdrawn_periods", b"withdrawn_periods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "_time_zone", b"_time_zone", "next_backup_at_ms", b"next_backup_at_ms", "path", b"path", "repository", b"repository", "restorable_periods", b"restorable_periods", "schedule", b"schedule", "state", b"state", "target_failed", b"target_failed", "target_uploading", b"target_uploading", "target_warning", b"target_warning", "time_zone", b"time_zone", "withdrawn_periods", b"withdrawn_periods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
     _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
@@ -1258,7 +1264,7 @@ Global___TargetRecovery: _TypeAlias = TargetRecovery  # noqa: Y015
 
 @_typing.final
 class OmittedHostPath(_message.Message):
-    """A writable host path with data. Backups never include it. Since 0.15."""
+    """A writable host path, external volume or network drive. Backups never include it. Since 0.15."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1266,6 +1272,7 @@ class OmittedHostPath(_message.Message):
     PATH_FIELD_NUMBER: _builtins.int
     workload: _builtins.str
     path: _builtins.str
+    """The path on the node, or WORKLOAD:MOUNT_PATH for a mount without one."""
     def __init__(
         self,
         *,

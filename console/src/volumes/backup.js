@@ -45,10 +45,12 @@ function describeRun({ repositories, omittedHostPaths = [] }, { repositoryId, ta
     return pending(operationProgress(noun, operation), warnings(errors));
   }
   if (operation.error) return failed(`the ${noun} failed: ${operation.error}`);
+  if (noun === "backup" && info.targetUploading) return pending("storing pushed images and folders");
+  if (noun === "backup" && info.targetFailed) return failed(`the volume was backed up, but ${info.targetWarning}`);
   if (noun === "backup" && omittedHostPaths.length) {
     const paths = omittedHostPaths.map(({ path, workload }) => `${path} of service ${workload}`).join(", ");
-    return failed(`the volume was backed up, but these host paths get no backup: ${paths}. Move their data into a `
-      + "volume, or exclude them with `cloudless backup disable --host-path PATH`");
+    return failed(`the volume was backed up, but these host paths, external volumes or drives get no backup: ${paths}. `
+      + "Move their data into a volume, or exclude them with `cloudless backup disable --host-path PATH`");
   }
   return succeeded(`the ${noun} succeeded (target ${target})`, warnings([info.targetWarning].filter(Boolean)));
 }

@@ -360,8 +360,22 @@ def test_run_waits_for_a_project_and_for_a_volume(run, volumes):
 
 
 @pytest.mark.parametrize(("arguments", "count"), [("", 2), ("db_data", 1)])
-def test_run_backs_up_the_volumes_and_then_fails_for_a_host_path(coordinator, run, volumes, arguments, count):
-    repositories, omitted = [{"repository": {"snapshots": [{"id": "abc"}]}}], [{"workload": "db", "path": "/srv/a b"}]
+@pytest.mark.parametrize(("is_failed", "exit_code"), [(True, 9), (False, 0)])
+def test_run_shows_the_backup_and_then_fails_for_a_failed_upload(
+    coordinator, run, volumes, arguments, count, is_failed, exit_code
+):
+    info = {"repository": {"snapshots": [{"id": "abc"}]}, "target_warning": "web is missing"}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[info | {"target_failed": is_failed}])
+    result = run(f"backup run {arguments}")
+    assert (result.exit_code, result.stdout.count("abc")) == (exit_code, count)
+    assert result.stderr.count("is stored, but web is missing") == is_failed
+    assert run("backup verify db_data").exit_code == 0
+
+
+@pytest.mark.parametrize(("arguments", "count"), [("", 2), ("db_data", 1)])
+@pytest.mark.parametrize("path", ["/srv/a b", "db:/srv/a b"])
+def test_run_backs_up_the_volumes_and_then_fails_for_a_host_path(coordinator, run, volumes, arguments, count, path):
+    repositories, omitted = [{"repository": {"snapshots": [{"id": "abc"}]}}], [{"workload": "db", "path": path}]
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=repositories, omitted_host_paths=omitted)
     result = run(f"backup run {arguments}")
     assert (result.exit_code, result.stdout.count("abc")) == (9, count)
@@ -371,7 +385,7 @@ def test_run_backs_up_the_volumes_and_then_fails_for_a_host_path(coordinator, ru
     answer(coordinator, rpc.DISABLE_VOLUME_BACKUPS)
     assert run(result.stderr.split("`cloudless ")[1].partition("`")[0]).exit_code == 0
     (request,) = sent(coordinator, rpc.DISABLE_VOLUME_BACKUPS)
-    assert (request.namespace, request.volume, request.undo) == ("shop", "/srv/a b", False)
+    assert (request.namespace, request.volume, request.undo) == ("shop", path, False)
 
 
 @pytest.mark.parametrize(

@@ -130,7 +130,8 @@ def enable(
     "host_paths",
     multiple=True,
     metavar="PATH",
-    help="Declare that this host path of the project needs no backup, so that `backup run` succeeds. Can be repeated.",
+    help="Declare that this host path of the project needs no backup, so that `backup run` succeeds. For an "
+    "external volume or a network drive, use SERVICE:/MOUNT_PATH. Can be repeated.",
 )
 @click.option("--undo", is_flag=True, help="With --host-path, remove the declaration.")
 @accepts_yes
@@ -156,9 +157,10 @@ def disable(volume: str | None, all_volumes: bool, host_paths: tuple[str, ...], 
 def _exclude_host_paths(paths: tuple[str, ...], *, undo: bool) -> None:
     from cloudless.cli.output.formats import show_result
     from cloudless.client.operations.backups.volumes.policies import exclude_host_path
+    from cloudless.core.protection.host_paths import is_excludable
 
-    if not all(path.startswith("/") for path in paths):
-        raise click.UsageError("--host-path requires the absolute path on the node, as `backup run` prints it")
+    if not all(map(is_excludable, paths)):
+        raise click.UsageError("--host-path requires an absolute path or SERVICE:/PATH, as `backup run` prints it")
     namespace = select_namespace(None)
     with current().client() as client:
         for path in paths:

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
 def run(volume: str | None, wait: bool, wait_timeout: float, request_id: str) -> None:
     """Back up VOLUME now, or all volumes of the current Compose project.
 
-    The command fails if a backup fails. It also fails after the backups if the project, or a service that mounts
-    VOLUME, writes to a host path, because host paths get no backup. Use `backup disable --host-path` to exclude one.
+    The command fails if a backup fails. It also fails after the backups if the upload of the cluster state or of the
+    project's images or folders has failed, or if the project, or a service that mounts VOLUME, writes to a host path,
+    an external volume or a network drive. These get no backup; use `backup disable --host-path` to exclude one.
 
     The backup counts toward retention like a scheduled one, so it can make an earlier backup of the same day expire.
     """
@@ -57,7 +58,12 @@ def verify(volume: str, wait: bool, wait_timeout: float, request_id: str) -> Non
 
 
 def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verification: bool) -> None:
-    from cloudless.client.operations.backups.volumes.backups import request_run, require_no_omitted_paths, wait_for_run
+    from cloudless.client.operations.backups.volumes.backups import (
+        request_run,
+        require_no_omitted_paths,
+        require_recoverable,
+        wait_for_run,
+    )
 
     namespace, name = resolve_volume(volume)
     with current().client() as client:
@@ -67,6 +73,8 @@ def _run(volume: str, timeout_s: float | None, request_id: str, *, is_verificati
         else:
             row = wait_for_run(client, namespace, name, response, timeout_s, verify=is_verification)
             _show_backup(row, is_verification=is_verification)
+            if not is_verification:
+                require_recoverable([row])
         if not is_verification:
             require_no_omitted_paths(client, namespace, name)
 
@@ -105,6 +113,7 @@ def _back_up_project(namespace: str, timeout_s: float | None) -> None:
         list_eligible_volumes,
         request_run,
         require_no_omitted_paths,
+        require_recoverable,
         wait_for_run,
     )
 
@@ -129,6 +138,7 @@ def _back_up_project(namespace: str, timeout_s: float | None) -> None:
                 rows.append(wait_for_run(client, namespace, name, response, timeout_s, verify=False))
                 _warn_about_node_storage(rows[-1])
         show_list(options, BACKUPS, rows, empty="no backup was created")
+        require_recoverable(rows)
 
 
 def _warn_about_pending(selection: str) -> None:

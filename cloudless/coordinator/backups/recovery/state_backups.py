@@ -34,7 +34,7 @@ from cloudless.core.backups.volumes.targets import has_same_address
 from cloudless.core.keys import Kind
 from cloudless.core.model import BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import record_unchanged
+from cloudless.core.state.cluster_view import feature_level_of, record_unchanged
 from cloudless.errors import BackupError, CloudlessError, CorruptBackup, NotFound, Unavailable
 from cloudless.ports import Clock
 
@@ -204,7 +204,8 @@ class StateBackups:
                     return
                 await self._update(target, schedule.renew_upload_lease)
                 await asyncio.wait({upload}, timeout=schedule.UPLOAD_LEASE_MS / 3000)
-        await self._update(target, schedule.finish_artifact_upload, upload.result(), missing)
+        level = feature_level_of(self._replica.machine)
+        await self._update(target, schedule.finish_artifact_upload, upload.result(), missing, level)
 
     async def _upload_artifacts(self, target: BackupTargetRecord, missing: Collection[str]) -> str:
         """Return the message of the first error, if any."""

@@ -128,6 +128,25 @@ def is_uploading_artifacts(status: StateBackupStatus) -> bool:
     return bool(status.missing_artifacts) and not status.artifact_error
 
 
+def has_failed_upload(status: StateBackupStatus, namespace: str) -> bool:
+    """Return whether the last upload of the state, or of an artifact of the namespace, has failed."""
+    return bool(status.error or _select_missing(status, namespace) & _get_failed(status))
+
+
+def has_pending_upload(status: StateBackupStatus, namespace: str) -> bool:
+    """Return whether the namespace has a missing artifact whose upload has not been attempted to its end."""
+    return bool(_select_missing(status, namespace) - _get_failed(status))
+
+
+def _select_missing(status: StateBackupStatus, namespace: str) -> set[str]:
+    return {key for key in status.missing_artifacts if key.startswith(f"{namespace}/")}
+
+
+def _get_failed(status: StateBackupStatus) -> set[str]:
+    """Below feature level 0.15, an error applies to all missing artifacts."""
+    return set(status.failed_artifacts or status.missing_artifacts) if status.artifact_error else set()
+
+
 def _compute_delay_ms(failures: int) -> int:
     return int(compute_backoff(failures, RETRY_DELAY_MS, INTERVAL_MS)) if failures else INTERVAL_MS
 
@@ -169,13 +188,15 @@ def renew_upload_lease(status: StateBackupStatus, now_ms: int) -> StateBackupSta
 
 
 def finish_artifact_upload(
-    status: StateBackupStatus, now_ms: int, error: str, attempted: Collection[str]
+    status: StateBackupStatus, now_ms: int, error: str, attempted: Collection[str], feature_level: str
 ) -> StateBackupStatus:
     """The versions that a newer state has added during the upload are due immediately."""
     if not status.missing_artifacts or not (error or set(attempted).intersection(status.missing_artifacts)):
         return replace(status, artifacts_due_ms=0)
     if not error:  # The remaining versions may no longer exist, so a new state must determine which are needed.
         return replace(status, artifacts_due_ms=now_ms + RETRY_DELAY_MS, attempted_at_ms=0)
+    if has_reached(feature_level, feature_gates.SAFE_DEFAULTS):
+        status = replace(status, failed_artifacts=tuple(key for key in status.missing_artifacts if key in attempted))
     failures = status.artifact_failures + 1
     due_ms = now_ms + _compute_delay_ms(failures)
     return replace(status, artifact_error=error, artifact_failures=failures, artifacts_due_ms=due_ms)
@@ -184,7 +205,9 @@ def finish_artifact_upload(
 def _set_missing(status: StateBackupStatus, now_ms: int, keys: Iterable[str]) -> StateBackupStatus:
     if missing := tuple(sorted(set(keys))):
         return replace(status, missing_artifacts=missing, missing_since_ms=status.missing_since_ms or now_ms)
-    return replace(status, missing_artifacts=(), missing_since_ms=0, artifact_error="", artifact_failures=0)
+    return replace(
+        status, missing_artifacts=(), missing_since_ms=0, artifact_error="", artifact_failures=0, failed_artifacts=()
+    )
 
 
 def request_maintenance(status: StateBackupStatus, now_ms: int) -> StateBackupStatus:

@@ -64,6 +64,7 @@ class StateBackupStatus(Record):
 
     `saved_at_ms`, `volumes_hash` and `snapshot_id` describe the newest state in the target. That state needs the
     `missing_artifacts`, each given as NAMESPACE/DIGEST. No upload of artifacts starts before `artifacts_due_ms`.
+    The upload that ended with `artifact_error` could not store the `failed_artifacts`.
     """
 
     target: str
@@ -85,3 +86,4 @@ class StateBackupStatus(Record):
     artifact_error: str = ""
     artifact_failures: int = 0
     artifacts_due_ms: int = 0
+    failed_artifacts: tuple[str, ...] = ()

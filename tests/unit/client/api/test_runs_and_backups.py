@@ -34,6 +34,10 @@ def test_a_backup_is_returned_only_if_it_succeeded(cluster, coordinator):
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}], omitted_host_paths=omitted)
     with pytest.raises(BackupError, match="/srv/db of service db"):
         cluster.backups.run("data")
+    info = {"repository": repository, "target_failed": True, "target_warning": "the state is missing"}
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[info])
+    with pytest.raises(BackupError, match="is stored, but the state is missing"):
+        cluster.backups.run("data")
     repository["backup"] = {"error": "the target is full"}
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": repository}])
     with pytest.raises(BackupError, match="the target is full"):

@@ -19,6 +19,7 @@ class BackupRow(NamedTuple):
     snapshot: VolumeSnapshot
     data: str
     target_warning: str
+    target_failed: bool
 
     @property
     def state(self) -> str:
@@ -37,7 +38,7 @@ class BackupRow(NamedTuple):
 
 def build_row(info: pb.BackupRepositoryInfo, snapshot: VolumeSnapshot) -> BackupRow:
     data = "current" if info.state in CURRENT_STATES else info.state.lower()
-    return BackupRow(info.repository, snapshot, data, info.target_warning)
+    return BackupRow(info.repository, snapshot, data, info.target_warning, info.target_failed)
 
 
 def list_backup_rows(response: pb.ListVolumeBackupsResponse) -> list[BackupRow]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
 
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, build_row
 from cloudless.client.operations.backups.volumes.targets import list_targets
@@ -45,16 +46,32 @@ def list_eligible_volumes(client: Client, namespace: str) -> list[str]:
 
 
 def require_no_omitted_paths(client: Client, namespace: str, volume: str = "") -> None:
-    """Raise BackupError if the namespace, or a workload of the volume, writes to a host path that is not excluded."""
+    """Raise BackupError if the namespace, or a workload of the volume, has data that is omitted but not excluded."""
     if not (omitted := list_backups(client, namespace, volume).omitted_host_paths):
         return
-    subjects = ", ".join(f"{entry.path} of service {entry.workload}" for entry in omitted)
+    subjects = ", ".join(
+        f"{entry.path.removeprefix(f'{entry.workload}:')} of service {entry.workload}" for entry in omitted
+    )
     options = " ".join(dict.fromkeys(f"--host-path {shlex.quote(entry.path)}" for entry in omitted))
     raise BackupError(
-        f"the backup of project {namespace} is incomplete, because host paths are not backed up: {subjects}",
-        hint="move the data into a volume, or mount it with :ro if the service only reads it; if it needs no backup, "
-        f"run `cloudless backup disable -n {namespace} {options}`",
+        f"the backup of project {namespace} is incomplete, because host paths, external volumes and network drives "
+        f"are not backed up: {subjects}",
+        hint="move the data into a volume of the project, or mount it with :ro if the service only reads it; if it "
+        f"needs no backup, run `cloudless backup disable -n {namespace} {options}`",
     )
+
+
+def require_recoverable(rows: Iterable[BackupRow]) -> None:
+    """Raise BackupError if a target lacks the cluster state or an artifact of the project because an upload failed.
+
+    `rows` are the results of `wait_for_run`. The last one of each target has the target's current status.
+    """
+    for row in {row.repository.target: row for row in rows}.values():
+        if row.target_failed:
+            raise BackupError(
+                f"the backup of volume {row.repository.volume} is stored, but {row.target_warning}",
+                hint="fix the cause that `cloudless status` shows, and run the backup again",
+            )
 
 
 def request_run(

@@ -130,7 +130,9 @@ def _describe_repository(
     if (target := catalog.find_target(view, repository.target)) is not None:
         status = state_backups.get_status(view, target)
         info.target_warning = _format_target_warning(status, repository)
-        info.target_uploading = state_backups.is_uploading_artifacts(status)
+        is_pending = state_backups.has_pending_upload(status, repository.namespace)
+        info.target_uploading = is_pending or state_backups.is_uploading_artifacts(status)
+        info.target_failed = state_backups.has_failed_upload(status, repository.namespace)
     for period in list_restorable_periods(view, [repository]):
         info.restorable_periods.add(from_ms=period.from_ms, until_ms=period.until_ms)
     for period in list_periods(view, [repository]):

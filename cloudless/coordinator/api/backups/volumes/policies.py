@@ -29,7 +29,7 @@ from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.model import BackupPolicy
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, PutRecord, merge_changes
-from cloudless.core.protection.host_paths import plan_exclusion
+from cloudless.core.protection.host_paths import is_excludable, plan_exclusion
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import record_unchanged, require_level
 from cloudless.core.volumes.names import is_valid_name
@@ -86,7 +86,7 @@ class PolicyHandlers:
     async def DisableVolumeBackups(
         self, request: pb.DisableVolumeBackupsRequest, context: Any
     ) -> pb.DisableVolumeBackupsResponse:
-        if request.volume.startswith("/"):
+        if is_excludable(request.volume):
             return await self._exclude_host_path(request, context)
         if request.undo:
             raise InvalidSpec([FieldViolation("undo", "can be set only if `volume` is a host path")])

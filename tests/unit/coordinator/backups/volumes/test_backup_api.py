@@ -22,6 +22,7 @@ from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import DAY_S, WRITER, backup_rig, claim
 
 BIND_MOUNT = Volume(name="host", mount_path="/host", host_path="/srv/uploads")
+BOTH_MISSING = {"missing_artifacts": ("default/a", "other/b"), "artifact_error": "lost"}
 
 
 def act_as(role, *namespaces):
@@ -172,6 +173,45 @@ async def test_a_host_path_with_data_is_omitted_until_a_user_excludes_it(tmp_pat
         assert [policy.enabled for policy in (await rig.call("ListVolumeBackups")).policies] == [True]
         await exclude(undo=True)
         assert await list_omitted(rig) == [("db", "/srv/uploads")]
+
+
+@virtually
+async def test_a_writable_drive_is_omitted_until_a_user_excludes_it(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.15"))
+        await rig.put_workload(
+            claim("data"),
+            Volume(name="external", mount_path="/media", volume_name="media"),
+            Volume(name="nfs", mount_path="/nfs", driver="local", driver_options={"type": "nfs"}),
+            Volume(name="nas", mount_path="/nas", host_path="/mnt/nas/db", network_drive="/mnt/nas"),
+            Volume(name="music", mount_path="/music", volume_name="music", read_only=True),
+        )
+        assert await list_omitted(rig) == [("db", "/mnt/nas/db"), ("db", "db:/media"), ("db", "db:/nfs")]
+        for path in ("/mnt/nas/db", "db:/media/"):
+            await rig.call("DisableVolumeBackups", namespace="default", volume=path)
+        assert await list_omitted(rig, "data") == [("db", "db:/nfs")]
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_failed", "is_uploading"),
+    [
+        ({"error": "denied"}, True, False),
+        ({"missing_artifacts": ("default/a",)}, False, True),
+        ({"missing_artifacts": ("default/a",), "artifact_error": "lost"}, True, False),
+        ({"missing_artifacts": ("default2/b",), "artifact_error": "lost"}, False, False),
+        ({**BOTH_MISSING, "failed_artifacts": ("default/a", "other/b")}, True, False),
+        ({**BOTH_MISSING, "failed_artifacts": ("other/b",)}, False, True),
+    ],
+)
+@virtually
+async def test_only_a_failed_upload_of_the_state_or_the_project_is_a_failure(tmp_path, fields, is_failed, is_uploading):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.put(
+            keys.state_backup("offsite"), StateBackupStatus(target="offsite", url="s3://bucket/prefix", **fields)
+        )
+        (info,) = (await rig.call("ListVolumeBackups", namespace="default")).repositories
+        assert (info.target_failed, info.target_uploading) == (is_failed, is_uploading)
 
 
 @virtually
