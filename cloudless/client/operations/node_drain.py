@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
+from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.nodes import get_node, list_node_tasks
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
@@ -18,6 +19,7 @@ from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import EXPLAIN_WORKLOAD, LIST_TASKS
 from cloudless.client.transport.sync_client import Client
+from cloudless.core import feature_gates
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, UserError, WaitTimeout
@@ -51,14 +53,19 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
             )
         volume_id = desired.volume_ids.get(IMAGE_VOLUME)
         volumes = get_node(client, node_id).info.volumes if volume_id else ()
-        for volume in (volume for volume in volumes if volume.id == volume_id and volume.has_data):
-            is_kept = volume.database or (volume.pooled and _is_protected(client, node_id, volume.id))
-            if not is_kept and _moves_without_data(client, desired.namespace, desired.workload):
-                yield (
-                    f"task {desired.id} of workload {workload} will restart with an empty volume, because it sets "
-                    "`lostAfter`. To keep using the current data, first run `cloudless volume move "
-                    f"{qualified(volume.namespace, volume.name)} --to NODE`"
-                )
+        for volume in (volume for volume in volumes if volume.id == volume_id):
+            if volume.database or (volume.pooled and _is_protected(client, node_id, volume.id)):
+                continue
+            if not has_feature_level(client, feature_gates.SAFE_DEFAULTS):
+                outcome = "may restart with an empty volume, because the cluster's upgrade to 0.15 is not finished"
+            elif volume.has_data and _moves_without_data(client, desired.namespace, desired.workload):
+                outcome = "will restart with an empty volume, because it sets `lostAfter`"
+            else:
+                continue
+            yield (
+                f"task {desired.id} of workload {workload} {outcome}. To keep using the current data, first run "
+                f"`cloudless volume move {qualified(volume.namespace, volume.name)} --to NODE`"
+            )
 
 
 def _moves_without_data(client: Client, namespace: str, name: str) -> bool:

@@ -1,4 +1,4 @@
-"""Prevent the database servers of two workloads from writing to the same network drive.
+"""Prevent the database servers of two workloads from using the same data directory on a network drive.
 
 `drive_fencing` covers the tasks of one workload. Of two workloads, the older one has priority, so that their tasks
 cannot start at the same moment. It still waits while a task of the newer workload may be writing.
@@ -7,12 +7,13 @@ cannot start at the same moment. It still waits while a task of the newer worklo
 from __future__ import annotations
 
 from collections.abc import Mapping
+from posixpath import normpath
 
 from cloudless.core.model import TaskSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.network_drives import fill_slot
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.volumes.database_server_identity import list_servers
+from cloudless.core.volumes.database_directories import DataDirectory, find_data_directories
 from cloudless.core.volumes.writers import blocks_move
 
 
@@ -22,6 +23,11 @@ def identify_drive(driver_options: Mapping[str, str]) -> str:
     addresses = (flag for flag in str(driver_options.get("o", "")).split(",") if flag.startswith("addr="))
     address = next(addresses, "").removeprefix("addr=") if device.startswith(":") else ""
     return f"{address}{device.rstrip('/')}"
+
+
+def identify_directory(drive: str, directory: DataDirectory) -> str:
+    """Return the location of a data directory, which is the same for every mount that contains it."""
+    return normpath(f"{drive}/{directory.path}")
 
 
 def describe_other_server(view: View, record: WorkloadRecord, spec: TaskSpec, slot: int) -> str:
@@ -51,12 +57,14 @@ def describe_other_server(view: View, record: WorkloadRecord, spec: TaskSpec, sl
 
 
 def _map_drives(spec: TaskSpec | WorkloadSpec, slot: int) -> dict[tuple[str, str], bool]:
-    """Return whether the mount is shared, for each pair of a database server and a writable network drive."""
-    volumes = [fill_slot(volume, slot) for volume in spec.volumes if volume.on_drive and not volume.read_only]
-    servers = list_servers(spec.image, (*spec.command, *spec.args)) if volumes else ()
-    return {
-        (server, drive): volume.shared
-        for volume in volumes
-        if (drive := volume.host_path or identify_drive(volume.driver_options))
-        for server in sorted(servers)
-    }
+    """Return whether the mount is shared, for each database server and its data directory on a network drive."""
+    if not any(volume.on_drive for volume in spec.volumes):
+        return {}
+    mounts = {volume.mount_path: fill_slot(volume, slot) for volume in spec.volumes}
+    found = {}
+    for directory in find_data_directories(spec.image, spec.command, spec.args, spec.env, mounts):
+        volume = mounts[directory.mount_path]
+        drive = volume.host_path or identify_drive(volume.driver_options)
+        if directory.server and drive and volume.on_drive and not volume.read_only:
+            found[directory.server, identify_directory(drive, directory)] = volume.shared
+    return found

@@ -7,11 +7,14 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from cloudless.core.model import WorkloadSpec
-from cloudless.core.volumes.database_server_identity import find_started_servers, get_image_name
+from cloudless.core.volumes.database_server_identity import get_image_name, list_servers
 
 
 class _Database(NamedTuple):
-    """Only this software uses the `ports`. The `shared_ports` are also common for other programs."""
+    """Only this software uses the `ports`. The `shared_ports` are also common for other programs.
+
+    An image that `list_servers` recognizes is in `images` only for `shared_ports`, or to identify MariaDB.
+    """
 
     images: tuple[str, ...]
     ports: tuple[int, ...] = ()
@@ -20,11 +23,11 @@ class _Database(NamedTuple):
 
 
 _DATABASES: Mapping[str, _Database] = {
-    "PostgreSQL": _Database(("postgres", "postgresql", "postgis", "pgvector", "timescaledb", "pgbouncer"), (5432,)),
-    "MySQL": _Database(("mysql", "mysql-server", "percona", "percona-server"), (3306, 33060)),
+    "PostgreSQL": _Database(("postgresql", "timescaledb", "pgbouncer"), (5432,)),
+    "MySQL": _Database(("mysql-server", "percona", "percona-server"), (3306, 33060)),
     "MariaDB": _Database(("mariadb",), (3306,)),
-    "Redis": _Database(("redis", "valkey", "keydb", "dragonfly", "redis-stack-server"), (6379,)),
-    "MongoDB": _Database(("mongo", "mongodb", "mongodb-community-server"), (27017,)),
+    "Redis": _Database(("keydb", "dragonfly", "redis-stack-server"), (6379,)),
+    "MongoDB": _Database(("mongodb", "mongodb-community-server"), (27017,)),
     "Memcached": _Database(("memcached",), (11211,)),
     "Elasticsearch": _Database(("elasticsearch", "opensearch"), (), (9200, 9300), ("discovery.type", "ES_JAVA_OPTS")),
     "SQL Server": _Database((), (1433,)),
@@ -50,7 +53,7 @@ def identify_database(spec: WorkloadSpec, number: int) -> str:
     for name, database in _DATABASES.items():
         if is_default_command and image in database.images:
             return name
-    started = find_started_servers(argv)
+    started = list_servers(spec.image, argv)
     if server := next((name for name in _DATABASES if name in started), ""):
         return server
     return next((name for name, database in _DATABASES.items() if _is_usual_port(database, spec, number)), "")

@@ -243,6 +243,7 @@ def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
     ]
     movable = workload_pb2.GetWorkloadResponse(workload={"record": {"spec": {"lost_after_s": 60}}})
     coordinator.answer(rpc_catalog.GET_WORKLOAD, movable)
+    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.15"))
     coordinator.answer(rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=tasks))
     coordinator.answer(rpc_catalog.GET_NODE, node_pb2.GetNodeResponse(node={"info": {"volumes": volumes}}))
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse())
@@ -252,6 +253,19 @@ def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
     assert "`cloudless volume move files.image-volumes.0 --to NODE`" in result.stderr
     assert (result.exit_code, "task db" in result.stderr) == (code, False)
     assert any(isinstance(request, node_pb2.UpdateNodeRequest) for request in coordinator.requests) == (code == 0)
+
+
+@pytest.mark.parametrize(("level", "code"), [("0.14", 5), ("0.15", 0)])
+def test_a_drain_warns_about_every_image_volume_until_the_upgrade_is_finished(coordinator, level, code):
+    desired = {"id": "t", "workload": "app", "desired": "DESIRED_RUNNING", "volume_ids": {"image-volumes": "v"}}
+    volume = {"id": "v", "namespace": "default", "name": "app.image-volumes.0", "has_data": True}
+    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=level))
+    coordinator.answer(rpc_catalog.GET_WORKLOAD, workload_pb2.GetWorkloadResponse())
+    coordinator.answer(rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=[{"desired": desired}]))
+    coordinator.answer(rpc_catalog.GET_NODE, node_pb2.GetNodeResponse(node={"info": {"volumes": [volume]}}))
+    coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse())
+    result = run(coordinator, "node", "drain", "agent-1")
+    assert (result.exit_code, "restart with an empty volume" in result.stderr) == (code, bool(code))
 
 
 def test_a_dry_run_of_a_drain_only_requests_a_prediction(coordinator):

@@ -29,7 +29,7 @@ class ImageVolumeState:
     """The state that the modules of this package share.
 
     `docker` is None until the engine has responded. `feature_level` is "" until a coordinator has sent it.
-    `declared_paths` maps the task IDs of Compose services to the `VOLUME` paths of their images.
+    `declared_paths` maps the IDs of the tasks that keep image volumes to the `VOLUME` paths of their images.
     """
 
     ledger: Ledger

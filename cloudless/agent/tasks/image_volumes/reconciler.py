@@ -69,8 +69,8 @@ class ImageVolumeReconciler:
         self._reported = entries
 
     async def _find_declared_paths(self) -> None:
-        """Look up the `VOLUME` paths of running Compose tasks, and report the paths to the coordinator. This covers the
-        tasks that were already running when the agent started.
+        """Look up the `VOLUME` paths of the running tasks that keep image volumes, and report them to the coordinator.
+        This covers the tasks that were already running when the agent started.
         """
         docker, known = self._state.docker, self._state.declared_paths
         for task in list(self._state.list_tasks().values()):
@@ -83,8 +83,8 @@ class ImageVolumeReconciler:
                     self._report_again(task.id)
 
     async def _assign_destinations(self) -> None:
-        """Choose a persistent volume as the migration destination for each anonymous Docker volume of a Compose
-        service. This lets the leader locate the data.
+        """Choose a persistent volume as the migration destination for each anonymous Docker volume of a task that
+        keeps image volumes. This lets the leader locate the data.
         """
         state = self._state
         for name, slot_key in [(entry.name, entry.slot_key) for entry in state.ledger.entries if not entry.destination]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.client.operations.manifests.files import Manifests
 from cloudless.client.operations.manifests.namespace import apply_namespace, reject_duplicates_of_default
@@ -10,7 +12,7 @@ from cloudless.client.operations.workloads.risks import ReviewRisks, review_mani
 from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, PLAN_WORKLOAD
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import UNVERIFIED_CLAIMS_ANNOTATION
-from cloudless.core.compose.safeguards.risk import RiskKind
+from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.workload_pb2 import ApplyResult, ApplyWorkloadRequest, PlannedWorkload, PlanWorkloadRequest
 
@@ -39,8 +41,8 @@ def apply_workloads(
     )
     reported = set() if dry_run else warn_before_apply(client, request)
     with manifests.map_errors_to_files():
-        if review is not None and not dry_run and review_manifest(client, request.manifest, review):
-            request.accepted_risks.extend(RiskKind)
+        if review is not None and not dry_run:
+            _accept_reviewed_risks(client, request, review)
         results = list(client.call(APPLY_WORKLOAD, request).results)
     warn_after_apply(results, reported)
     if review is not None and dry_run:
@@ -66,6 +68,16 @@ def plan_workloads(
     if review is not None and any(workload.action != "unchanged" for workload in planned):
         review_manifest(client, text, review)
     return planned
+
+
+def _accept_reviewed_risks(client: Client, request: ApplyWorkloadRequest, review: ReviewRisks) -> None:
+    """The coordinator still rejects a risk of another kind that appears after the review."""
+
+    def accept(risks: Sequence[Risk]) -> None:
+        review(risks)
+        request.accepted_risks.extend(risk.kind for risk in risks)
+
+    review_manifest(client, request.manifest, accept)
 
 
 def _prepare_text(client: Client, manifests: Manifests, namespace: str, source: NamespaceSource) -> str:

@@ -121,9 +121,9 @@ class ConversionReport:
         for path, result in list(self._results.items()):
             if path[:2] == ("services", service) and _is_within(result.field, old):
                 field = new and new + result.field.removeprefix(old)
-                message = result.message.replace(f"spec.{old}", f"spec.{new}")
-                if not new and result.outcome is ConversionOutcome.HONOURED:
-                    message = "`x-cloudless` overrides this setting"
+                message = result.message
+                if field != result.field and result.outcome is ConversionOutcome.HONOURED:
+                    message = f"becomes spec.{field}" if field else "`x-cloudless` overrides this setting"
                 self._results[path] = replace(result, field=field, message=message)
 
     def has_result(self, path: KeyPath) -> bool:

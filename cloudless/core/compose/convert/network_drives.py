@@ -1,12 +1,12 @@
 """Convert the mounts of network drives, and decide whether several tasks may write to them.
 
 A writable drive has one writer unless its mount sets `x-cloudless: {shared: true}`. Drives that were deployed when all
-drives were shared stay shared, except in a database server.
+drives were shared stay shared, except for the one with a database's data directory.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import combinations
 from posixpath import normpath
 from typing import Any
@@ -19,27 +19,11 @@ from cloudless.core.compose.convert.placement import is_global, read_extension
 from cloudless.core.model import Volume, WorkloadRecord
 from cloudless.core.tasks.network_drives import LOCAL, SLOT, build_volume_prefix
 from cloudless.core.versions import has_reached
-from cloudless.core.volumes.database_drives import identify_drive
-from cloudless.core.volumes.database_server_identity import list_servers, may_start_server
+from cloudless.core.volumes.database_directories import DataDirectory, find_data_directories
+from cloudless.core.volumes.database_drives import identify_directory, identify_drive
 
 Fields = dict[str, Any]
 
-_DATA_DIRECTORIES = (
-    "/var/lib/postgresql",
-    "/var/lib/mysql",
-    "/data/db",
-    "/var/lib/influxdb",
-    "/var/lib/influxdb2",
-    "/var/lib/kafka",
-    "/usr/share/elasticsearch/data",
-    "/usr/share/opensearch/data",
-    "/bitnami/postgresql",
-    "/bitnami/mysql",
-    "/bitnami/mariadb",
-    "/bitnami/mongodb",
-)
-"""These paths identify a database even if its image has an unknown name."""
-_AMBIGUOUS_DATA_DIRECTORIES = {"Redis": "/data", "Prometheus": "/prometheus"}
 _TWO_SERVERS = "two database servers would corrupt the data"
 
 
@@ -52,6 +36,8 @@ def convert_drive(
         return entry | {"shared": True}
     is_external = "driver" not in entry
     has_database = _has_database(draft, entry["mountPath"])
+    deployed = facts.deployed.get(draft.service.key, DeployedService())
+    stays_shared = entry["mountPath"] in deployed.shared_drives and not has_database
     # The tasks of a global service mount a separate external volume on each node.
     has_replicas = _count_replicas(draft) > 1 or (is_global(draft) and not is_external)
     has_writers = has_replicas and SLOT not in str(entry.get("driverOptions"))
@@ -59,7 +45,7 @@ def convert_drive(
         mount["source"].reject(f"{_TWO_SERVERS}; run one replica, or give each replica its own volume")
     elif has_database and shared.value and not is_external:
         shared.reject(f"a database's network drive cannot be shared, because {_TWO_SERVERS}; remove `shared`")
-    elif shared.value or (not shared and (is_external or _stays_shared(draft, entry, facts))):
+    elif shared.value or (not shared and (is_external or stays_shared)):
         return entry | {"shared": True}
     elif has_writers:
         mount["source"].reject(
@@ -82,17 +68,11 @@ def list_shared_drives(record: WorkloadRecord) -> frozenset[str]:
 def reject_second_database_servers(drafts: Iterable[ManifestDraft]) -> None:
     """Reject a service whose database server would write to the same network drive as that of another service."""
     for first, second in combinations(drafts, 2):
-        if _find_servers(first) & _find_servers(second) and _list_own_drives(first) & _list_own_drives(second):
+        if _list_own_directories(first) & _list_own_directories(second):
             second["image"].reject(
                 f"service {first.service.key} writes to the same network drive, and {_TWO_SERVERS}; give each "
                 "service its own `device`"
             )
-
-
-def _stays_shared(draft: ManifestDraft, entry: Fields, facts: DeploymentFacts) -> bool:
-    deployed = facts.deployed.get(draft.service.key, DeployedService())
-    is_database = _find_servers(draft) or _has_database(draft, entry["mountPath"])
-    return entry["mountPath"] in deployed.shared_drives and not is_database
 
 
 def _keep_volume_name(draft: ManifestDraft, entry: Fields, namespace: str) -> Fields:
@@ -104,22 +84,15 @@ def _keep_volume_name(draft: ManifestDraft, entry: Fields, namespace: str) -> Fi
 
 
 def _has_database(draft: ManifestDraft, mount_path: str) -> bool:
-    """Return whether a mount overlaps with the data directory of a database server that the service starts."""
-    servers = _find_servers(draft)
-    if not servers and not may_start_server(draft.spec.get("command", ()), draft.spec.get("args", ())):
-        return False
-    directories = [*_DATA_DIRECTORIES, *filter(None, map(_AMBIGUOUS_DATA_DIRECTORIES.get, sorted(servers)))]
-    if pg_data := draft.spec.get("env", {}).get("PGDATA"):
-        directories.append(normpath(pg_data))
-    mounted = f"{mount_path}/"
-    return any(
-        mounted.startswith(f"{directory}/") or (servers and directory.startswith(mounted)) for directory in directories
-    )
+    """Return whether a mount contains the data directory of a database server that the service starts."""
+    targets = [normpath(mount.value["target"]) for mount in draft["volumes"] if mount.value and "target" in mount.value]
+    return any(directory.mount_path == mount_path for directory in _find_data_directories(draft, targets))
 
 
-def _find_servers(draft: ManifestDraft) -> frozenset[str]:
-    argv = (*(draft["entrypoint"].value or ()), *(draft["command"].value or ()))
-    return list_servers(str(draft.spec.get("image", "")), argv)
+def _find_data_directories(draft: ManifestDraft, mount_paths: Collection[str]) -> Iterable[DataDirectory]:
+    image, env = str(draft.spec.get("image", "")), draft.spec.get("env")
+    command, args = draft["entrypoint"].value or (), draft["command"].value or ()
+    return find_data_directories(image, command, args, env if isinstance(env, dict) else {}, mount_paths)
 
 
 def _count_replicas(draft: ManifestDraft) -> int:
@@ -127,9 +100,16 @@ def _count_replicas(draft: ManifestDraft) -> int:
     return replicas if isinstance(replicas, int) else 1
 
 
-def _list_own_drives(draft: ManifestDraft) -> set[str]:
-    """Return the network drives of which a service must be the only writer."""
+def _list_own_directories(draft: ManifestDraft) -> set[tuple[str, str]]:
+    """Return each database server of a service with its data directory, if that is on an unshared network drive."""
     volumes = draft.spec.get("volumes")  # x-cloudless can set this field to any value.
     entries = [entry for entry in volumes if isinstance(entry, dict)] if isinstance(volumes, list) else []
-    options = (entry.get("driverOptions") for entry in entries if not entry.get("shared"))
-    return {identify_drive(option) for option in options if isinstance(option, dict)} - {""}
+    mounts = {str(entry.get("mountPath")): entry for entry in entries}
+    found = set()
+    for directory in _find_data_directories(draft, mounts):
+        entry = mounts[directory.mount_path]
+        options = entry.get("driverOptions")
+        drive = identify_drive(options) if isinstance(options, dict) else ""
+        if directory.server and drive and not entry.get("shared"):
+            found.add((directory.server, identify_directory(drive, directory)))
+    return found

@@ -54,3 +54,20 @@ def test_up_warns_if_nobody_can_sign_in_to_the_preview(compose, cluster, coordin
     write({"web": {"image": "x"}})
     printed = compose("up", "-d", "--preview", "pr-1").stderr
     assert ("nobody can sign in" in printed, "previews have no internet access" in printed) == (not copied, True)
+
+
+@pytest.mark.parametrize(
+    ("version", "with_data", "code"), [("0.14.2", False, 5), ("0.14.2", True, 0), ("0.15.0", False, 0)]
+)
+def test_a_coordinator_that_would_leave_a_preview_public_stops_up(
+    compose, cluster, coordinator, version, with_data, code
+):
+    record = {"namespace": "shop--pr-1", "project": "shop", "name": "pr-1", "with_data": with_data}
+    status = {"feature_level": "0.7", "version": "0.15.0", "coordinators": [{"record": {"version": version}}]}
+    coordinator.answer(rpc.GET_STATUS, rpc.GET_STATUS.response(**status))
+    coordinator.answer(rpc.PREPARE_PREVIEW, rpc.PREPARE_PREVIEW.response(preview=record))
+    coordinator.answer(rpc.LIST_PREVIEWS, rpc.LIST_PREVIEWS.response(settings=[{"project": "shop"}]))
+    write({"web": {"image": "x"}})
+    printed = compose("up", "-d", "--preview", "pr-1", code=code).stderr
+    prepared = [request for request in coordinator.requests if isinstance(request, rpc.PREPARE_PREVIEW.request)]
+    assert ("without a login" in printed, all(request.dry_run for request in prepared)) == (bool(code), bool(code))

@@ -26,7 +26,14 @@ def test_a_risk_must_be_accepted_by_its_kind(cluster, coordinator):
 
     cluster.workloads.apply(MANIFEST, accept=["public-database"])
     (write,) = list_writes(coordinator)
-    assert "public-database" in write.accepted_risks
+    assert write.accepted_risks == ["public-database"]
+
+
+def test_a_check_without_risks_accepts_nothing(cluster, coordinator):
+    coordinator.answer(rpc.FIND_RISKS, pb.FindRisksResponse())
+    coordinator.answer(rpc.APPLY_WORKLOAD, pb.ApplyWorkloadResponse(results=[{"name": "db", "action": "created"}]))
+    cluster.workloads.apply(MANIFEST)
+    assert [list(write.accepted_risks) for write in list_writes(coordinator)] == [[]]
 
 
 def test_a_check_that_did_not_run_accepts_nothing(cluster, coordinator):

@@ -38,7 +38,14 @@ def parse_volume(made):
         ({"deployed": True, "deploy": "{replicas: 2}"}, False),
         ({"deployed": True, "shared": False}, True),
         ({"deployed": True, "image": "postgres:17", "target": PGDATA}, True),
-        ({"deployed": True, "image": "redis"}, True),
+        ({"deployed": True, "image": "redis", "target": "/data"}, True),
+        ({"deployed": True, "image": "redis"}, False),
+        ({"deployed": True, "image": "app", "target": "/data"}, False),
+        ({"deployed": True, "image": "postgres:17", "target": "/backups"}, False),
+        ({"deployed": True, "image": "postgres:17", "target": "/var/lib/postgresql/backups"}, False),
+        ({"deployed": True, "image": "postgres:18", "target": "/var/lib/postgresql"}, True),
+        ({"deployed": True, "image": "postgres", "target": "/var/lib/postgresql/18/docker"}, True),
+        ({"deployed": True, "image": "bitnami/postgresql", "target": "/bitnami/postgresql"}, True),
         ({"deployed": True, "image": "timescale/timescaledb", "target": PGDATA}, True),
         ({"shared": True, "image": "postgres:17", "target": "/backups"}, False),
         ({"drive": "{external: true}", "deploy": "{replicas: 2}"}, False),
@@ -75,6 +82,28 @@ def test_two_services_cannot_run_a_database_on_one_drive(tmp_path, command, expe
     common = f"image: postgres, volumes: ['nas:{PGDATA}']"
     text = f"services: {{a: {{{common}}}, b: {{{common}, command: {command}}}}}\nvolumes: {{nas: {NFS}}}"
     assert list(Converted(tmp_path, text).said("refused")) == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_rejected"),
+    [
+        ("volumes: ['nas:/backups']", "volumes: ['nas:/backups']", False),
+        (f"volumes: ['nas:/var/lib/postgresql', {PGDATA}]", "volumes: ['nas:/var/lib/postgresql']", False),
+        ("volumes: ['nas:/x'], environment: [PGDATA=/x/a]", "volumes: ['nas:/x'], environment: [PGDATA=/x/b]", False),
+        ("volumes: ['nas:/x'], environment: [PGDATA=/x/a]", "volumes: ['nas:/y'], command: -D /y/a", True),
+        ("volumes: ['nas:/x'], environment: [PGDATA=/x/data]", "volumes: ['nas:/var/lib/postgresql']", True),
+    ],
+)
+def test_only_the_same_data_directory_is_a_conflict(tmp_path, first, second, is_rejected):
+    services = f"{{a: {{image: 'postgres:17', {first}}}, b: {{image: 'postgres:17', {second}}}}}"
+    refused = Converted(tmp_path, f"services: {services}\nvolumes: {{nas: {NFS}}}").said("refused")
+    assert list(refused) == (["services.b.image"] if is_rejected else [])
+
+
+def test_a_deployed_drive_stays_shared_if_another_mount_covers_the_data_directory(tmp_path):
+    text = f"services: {{app: {{image: mongo, volumes: ['nas:/data', /data/db]}}}}\nvolumes: {{nas: {NFS}}}"
+    made = Converted(tmp_path, text, deployed={"app": DeployedService(shared_drives=frozenset({"/data"}))})
+    assert made["app"]["volumes"][0]["shared"]
 
 
 def test_the_volume_of_a_plugin_keeps_its_name_with_one_writer(tmp_path):

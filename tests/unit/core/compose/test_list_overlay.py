@@ -46,3 +46,9 @@ def test_a_port_overrides_only_the_same_container_port(tmp_path):
 def test_an_invalid_entry_is_not_blamed_on_the_line_that_it_overrides(tmp_path):
     made = convert(tmp_path, "volumes: ['uploads:/uploads']", "volumes: [{name: u, mountPath: /uploads, claim: c}]")
     assert list(made.said("refused")) == ["services.web.x-cloudless.volumes"]
+
+
+def test_the_report_names_the_new_position_of_an_entry(tmp_path):
+    said = convert(tmp_path, "volumes: [/extra, 'uploads:/uploads']", f"volumes: [{EXTRA}]").said("honoured")
+    assert said["services.web.volumes[0].target"] == "`x-cloudless` overrides this setting"
+    assert said["services.web.volumes[1].target"] == "becomes spec.volumes[0]"

@@ -55,8 +55,9 @@ def test_the_next_task_starts_elsewhere_when_stop_after_has_surely_ended_the_las
     [("postgres", "/nas/db", True), ("postgres", "/nas/staging", False), ("pg_dump", "/nas/db", False)],
 )
 def test_the_database_of_another_workload_waits_until_the_first_has_stopped(command, path, waits):
-    stage = build_stage(command=("postgres", "v1"))
-    stage.cluster.add_workload(build_workload("zweb", command=(command,), volumes=(replace(DATA, host_path=path),)))
+    stage = build_stage(command=("postgres", "-D", "/data"))
+    volumes = (replace(DATA, host_path=path),)
+    stage.cluster.add_workload(build_workload("zweb", command=(command,), env={"PGDATA": "/data"}, volumes=volumes))
 
     def is_waiting():
         plan = plan_workload(stage.cluster.machine, "default", "zweb", stage.now_ms, stage.term, {})
@@ -69,6 +70,25 @@ def test_the_database_of_another_workload_waits_until_the_first_has_stopped(comm
     stage.go_on()
     assert not is_waiting()
     assert stage.cluster.machine.tasks_of("default", "zweb")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "host_path", "starts"),
+    [
+        ("/local", "/local", "/nas/db", True),
+        ("/data/a", "/data/b", "/nas/db", True),
+        ("/data/a", "/data/a/", "/nas/db", False),
+        ("/data/a", "/data", "/nas/db/a", False),
+    ],
+)
+def test_databases_on_one_drive_conflict_only_in_the_same_directory(first, second, host_path, starts):
+    stage = build_stage(command=("postgres",), env={"PGDATA": first})
+    volumes = (replace(DATA, host_path=host_path),)
+    stage.cluster.add_workload(build_workload("zweb", command=("postgres",), env={"PGDATA": second}, volumes=volumes))
+    for _ in range(3):
+        plan = plan_workload(stage.cluster.machine, "default", "zweb", stage.now_ms, stage.term, {})
+        assert not stage.cluster.commit(plan.changes)
+    assert bool(stage.cluster.machine.tasks_of("default", "zweb")) is starts
 
 
 def test_without_stop_after_only_a_user_can_let_the_next_task_start():
