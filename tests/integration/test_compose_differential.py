@@ -37,8 +37,8 @@ RUN = "trap 'exit 0' TERM; touch /up/ready; until rm /up/crash 2>/dev/null; do s
 class Side:
     """One tool and its copy of the project."""
 
-    def __init__(self, project, run_tool, extra):
-        self.shell, self.run_tool, self.extra = project, run_tool, extra
+    def __init__(self, project, run_tool, extra, *, has_risks=False):
+        self.shell, self.run_tool, self.extra, self.has_risks = project, run_tool, extra, has_risks
         (project.folder / "folder").mkdir(parents=True)
 
     def describe(self, service="app", version="1", key="data", fixed_key="fixed"):
@@ -97,13 +97,14 @@ def sides(shell, compose):  # noqa: F811
         )
 
     reference = Side(elsewhere, run_docker_compose, {"network_mode": "none"})
-    return reference, Side(shell, partial(shell.cloudless, "compose"), {"x-cloudless": {"rollout": {"minReady": "0s"}}})
+    quick = {"x-cloudless": {"rollout": {"minReady": "0s"}}}
+    return reference, Side(shell, partial(shell.cloudless, "compose"), quick, has_risks=True)
 
 
-def up(*options, **description):
+def up(*options, accept=(), **description):
     def action(side):
         side.describe(**description)
-        side.require("up", "-d", *options)
+        side.require("up", "-d", *options, *(f"--accept={kind}" for kind in accept if side.has_risks))
 
     return action
 
@@ -155,7 +156,7 @@ def test_renaming_keeps_what_docker_compose_keeps(sides):
             sides,
             [
                 ("key-with-name", up(**names), NAMED | ANONYMOUS),
-                ("service", up("--remove-orphans", service="web", **names), NAMED),
+                ("service", up("--remove-orphans", accept=["empty-volume"], service="web", **names), NAMED),
             ],
         )
     )
@@ -168,6 +169,6 @@ def test_renaming_keeps_what_docker_compose_keeps(sides):
     subject.describe(service="web", key="new", **names)
     refusal = subject.run("up", "-d")
     assert (refusal.returncode, "without the existing data at /named/declared" in refusal.stderr) == (5, True)
-    files = subject.take("key", up("--yes", service="web", key="new", **names))
+    files = subject.take("key", up(accept=["detached-data", "empty-volume"], service="web", key="new", **names))
     places = {place for place in PLACES if f"{place}/key.file" in files}
     assert places == (NAMED | ANONYMOUS) - {"/named", "/named/declared"}

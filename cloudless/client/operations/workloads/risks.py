@@ -16,14 +16,13 @@ ReviewRisks = Callable[[Sequence[Risk]], None]
 """Returns if the command may continue with the risks, and raises an error otherwise."""
 
 
-def review_manifest(client: Client, manifest: str, review: ReviewRisks) -> bool:
-    """Pass the risks of applying a manifest to `review`. Return False if the coordinator is too old to find them."""
+def review_manifest(client: Client, manifest: str, review: ReviewRisks) -> None:
+    """Pass the risks of applying a manifest to `review`. A coordinator of the previous release finds none."""
     try:
         response = client.call(FIND_RISKS, FindRisksRequest(manifest=manifest), timeout_s=CHECK_TIMEOUT_S)
     except MethodNotAllowed:
-        return False
+        return
     review(list(map(read_risk, response.risks)))
-    return True
 
 
 def read_risk(message: WorkloadRisk | DatabaseRisk) -> Risk:
