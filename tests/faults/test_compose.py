@@ -101,7 +101,7 @@ def test_public_files_run_on_three_nodes_and_their_services_answer_one_another(t
             for service in services.values():
                 if "build" not in service:
                     machines.run(folder, "docker", "tag", samples.STAND_IN, service["image"])
-            machines.compose(folder, "up", "--detach", *moves)
+            machines.compose(folder, "up", "--detach", "--accept=public-database", *moves)
             for service in services:
                 assert look_around(machines, folder, service, services) == expect_around(service, services), name
                 check_published(trial, service, services[service])

@@ -62,7 +62,7 @@ def test_shop_is_built_run_changed_stopped_and_removed(shell):
     assert "db-1 | db is up" in shell.compose("logs", "db").stdout
 
     shell.write("password", "second\n")
-    shell.compose("up", "-d", *moved)
+    shell.compose("up", "-d", "--update-secrets", *moved)
     assert sorted(first[task] for task in set(first) & set(shell.tasks())) == ["each", "each"]
     assert shell.compose("exec", "db", "cat", "/run/secrets/password").stdout == "second\n"
     shell.write("app/version", "two\n")

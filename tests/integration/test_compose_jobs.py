@@ -90,13 +90,13 @@ def test_order_holds_whenever_a_job_runs_again(shell):
     said = run("up", "-d", job=1, web=2, key="a")
     assert "job has exited; starting it again" in said
     assert "job changed" not in said
-    run("up", "-d", job=1, web=3, key="b")
-    run("up", "-d", job=2, web=4, key="c")
+    run("up", "-d", "--update-secrets", job=1, web=3, key="b")
+    run("up", "-d", "--update-secrets", job=2, web=4, key="c")
     run("restart", job=2, web=4, key="c")
     shell.compose("stop", "web")
     run("start", job=2, web=4, key="c")
     shell.compose("stop", "job")
-    run("up", "-d", job=2, web=5, key="d")
+    run("up", "-d", "--update-secrets", job=2, web=5, key="d")
     assert shell.compose("logs", "--tail", "1", "job").stdout == "job-1 | d\n"
 
 

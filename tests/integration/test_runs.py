@@ -23,7 +23,7 @@ def list_results(cluster):
 
 def test_manual_runs_of_a_scheduled_workload_have_exit_codes_and_logs(cluster, tmp_path):
     spec = {"command": ["sh", "-c"], "args": ["echo no report; exit 3"], "schedule": {"cron": "0 0 29 2 *"}}
-    assert "rolled out: scheduled" in must(apply(cluster, tmp_path, **spec))
+    assert "workload/job: scheduled" in must(apply(cluster, tmp_path, **spec))
     failed = run_cli(cluster, "workload", "run", "job", "--wait")
     assert (failed.code, "no report" in failed.text) == (10, True), failed.text
     assert "custom" in must(run_cli(cluster, "workload", "run", "job", "--wait", "--", "echo custom"))

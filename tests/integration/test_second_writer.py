@@ -80,7 +80,8 @@ def test_manifests_start_no_second_server(shell, docker_daemon):
     assert run(shell, "workload", "exec", renamed, "--", *PSQL, "select count(*) from w").split() == ["60"]
     assert_no_second_server(shell)
 
-    output = run(shell, "workload", "apply", "-f", write_manifest(shell, "renamed", replicas=0, volumes=[]))
+    without_volume = write_manifest(shell, "renamed", replicas=0, volumes=[])
+    output = run(shell, "workload", "apply", "-f", without_volume, "--accept=empty-volume")
     assert output.index("no longer mount pgdata;") < output.index("changed")
     run(shell, "workload", "delete", renamed, "--wait")
 

@@ -104,7 +104,7 @@ class _Upgrade:
 
     def roll_back(self, required: set[str]) -> None:
         assert "PostgreSQL 15 data" in self._project.run("rollback", "--dry-run")
-        self._project.run("rollback", "-y")
+        self._project.run("rollback", "--accept=database-version", "--accept=empty-volume")
         assert self.read_major() == 15
         assert required <= self.read_messages()
         self._project.run("compose", "restart", "synapse")  # Its caches refer to the later messages.
