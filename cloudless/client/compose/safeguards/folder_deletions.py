@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.compose.folder_versions import read_version
+from cloudless.client.compose.hand_back.stored_record import was_handed_back
 from cloudless.client.compose.identity.git_checkout import list_tracked_files
 from cloudless.client.operations.artifacts.artifact_inspection import read_heads, read_index
 from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS, WHO_AM_I
@@ -35,6 +36,8 @@ _SQLITE_PAGE_BYTES_MIN = 512
 
 def predict_folder_deletions(deployment: Deployment) -> Iterator[FolderDeletion]:
     """Yield an entry for each volume from which `up` would delete files."""
+    if was_handed_back(deployment):  # The folders have the services' latest files, and `up` asks which data to use.
+        return
     claims = list_values(deployment.conversion.manifests.values(), "volumes", "claim")
     for name, folder in deployment.conversion.prerequisites.folders.items():
         if name not in claims or name not in deployment.volumes or folder.missing:
