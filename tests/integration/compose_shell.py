@@ -68,8 +68,8 @@ class Shell:
     def tasks(self):
         return {row["task"]: row["service"] for row in json.loads(self.compose("ps", "-o", "json").stdout)}
 
-    def volumes(self):
-        listed = self.cloudless("volume", "list", "-n", self.folder.name, "-o", "json")
+    def volumes(self, project=None):
+        listed = self.cloudless("volume", "list", "-n", project or self.folder.name, "-o", "json")
         return sorted(volume["name"] for volume in json.loads(listed.stdout))
 
 

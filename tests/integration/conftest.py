@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.core.text.folder_names import is_folder_name
 from tests.docker_engine import DockerDaemon
 from tests.integration.cluster import LocalCluster
 from tests.integration.cluster_pool import ClusterPool
@@ -48,6 +49,9 @@ def shell(
     shell = open_shell(cluster, docker_daemon, tmp_path / project)
     yield shell
     shell.compose("-p", project, "down", "-v", "--yes")
+    # `down` keeps mounted folders. With them, the next project in a shared cluster looks like a rename of this one.
+    if folders := [name for name in shell.volumes(project) if is_folder_name(name)]:
+        shell.cloudless("volume", "delete", "-n", project, "--yes", *folders)
 
 
 @pytest.hookimpl(wrapper=True)
