@@ -69,7 +69,7 @@ def process_spec(port: int) -> dict[str, Any]:
     return {
         "command": ["sh", "-c", _PROCESS],
         "env": {"VOLUME": "/mnt", "PGDATA": "/mnt/db"},
-        "ports": [{"name": "sql", "hostPort": port}],
+        "ports": [{"name": "sql", "hostPort": port, "publishAddress": "0.0.0.0"}],
         "volumes": [{**VOLUME, "mountPath": "/mnt"}],
         "securityContext": {"runAsUser": _find_user()},
         "stopSignal": "SIGINT",  # SIGTERM waits for the last client
@@ -84,7 +84,7 @@ def container_spec(port: int, tag: str) -> dict[str, Any]:
         "executor": "docker",
         "image": f"{IMAGE}:{tag}",
         "command": [],
-        "ports": [{"name": "sql", "containerPort": PORT, "hostPort": port}],
+        "ports": [{"name": "sql", "containerPort": PORT, "hostPort": port, "publishAddress": "0.0.0.0"}],
         "volumes": [{**VOLUME, "mountPath": _IN_IMAGE}],
         "stopSignal": "SIGINT",
         "stopGrace": "20s",
