@@ -32,6 +32,7 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
     facts = SafeguardFacts(front_end=FrontEnd.CHECKOUT, volumes=inputs, services=["db"], previous=previous)
     deployment = Mock(builds=[], origin_warning="", preview=None, data_upgrades=DataUpgrades(is_requested))
     deployment.conversion, deployment.observed = inputs.desired.conversion, inputs.observed
+    deployment.inventory.configs = {}
     risk = {"kind": "database-version", "volume": "data", "can_upgrade": True, "remedy": "add --upgrade-data"}
     deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
     risks = list_risks(fact_collection.add_volume_facts(deployment, facts, ()))
