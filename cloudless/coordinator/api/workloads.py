@@ -290,7 +290,8 @@ class WorkloadHandlers:
             if dry_run and stores_releases(view):
                 result.starts_rollout = bool(before and after and before.rollout_generation != after.rollout_generation)
             result.warnings.extend(writers.get(ref, ()))
-            result.warnings.extend(find_spec_warnings(view, before, manifest.spec, result.changed_fields))
+            completed_spec = after.spec if after else manifest.spec
+            result.warnings.extend(find_spec_warnings(view, before, completed_spec, result.changed_fields))
             for moved in find_moved_mounts(manifest.spec.volumes, before.spec.volumes if before else ()):
                 result.reason_codes[moved.message] = moved.code
             result.warnings.extend(
