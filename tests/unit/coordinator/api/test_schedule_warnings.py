@@ -4,7 +4,7 @@ import json
 
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.privileges_fixtures import serving
-from tests.unit.coordinator.api.test_writer_warnings import apply
+from tests.unit.coordinator.api.warnings_fixtures import apply
 
 
 def write_job(zone):

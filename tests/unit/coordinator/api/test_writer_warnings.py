@@ -9,6 +9,7 @@ from cloudless.core.model import VolumeRecord
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.privileges_fixtures import CONTEXT, serving
+from tests.unit.coordinator.api.warnings_fixtures import apply
 
 DATA = {"name": "data", "mountPath": "/data", "persistent": True}
 
@@ -18,19 +19,6 @@ def write(name, replicas=1, namespace="default", volumes=None, **mount):
     spec = {"command": ["run"], "replicas": replicas, "volumes": volumes}
     metadata = {"name": name, "namespace": namespace}
     return json.dumps({"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": metadata, "spec": spec})
-
-
-async def apply(made, *documents):
-    """Return the warnings of an apply, after checking that the plan and the dry run gave the same warnings."""
-    manifest = "\n---\n".join(documents)
-    answers = [
-        (await made.workloads.PlanWorkload(pb.PlanWorkloadRequest(manifest=manifest), CONTEXT)).workloads,
-        (await made.workloads.ApplyWorkload(pb.ApplyWorkloadRequest(manifest=manifest, dry_run=True), CONTEXT)).results,
-        (await made.workloads.ApplyWorkload(pb.ApplyWorkloadRequest(manifest=manifest), CONTEXT)).results,
-    ]
-    planned, previewed, applied = ([text for result in answer for text in result.warnings] for answer in answers)
-    assert planned == previewed == applied
-    return applied
 
 
 def writers_in(warnings):
