@@ -120,7 +120,7 @@ def test_a_drill_recovers_the_cluster_without_changing_the_original_or_the_targe
         repeated = complete_recovery(drill.client(), source.target, source.credentials)
         assert all(entry.recovered for entry in repeated.objects)
         assert run_in_db(drill, "cat /mnt/rows") == ["first", "second", "third"]
-        assert "cluster resume" in run_cli(drill, "backup", "run", "db.data.0").text
+        assert "restored for a drill" in run_cli(drill, "backup", "run", "db.data.0").text
         assert (list_files(tmp_path / "copy"), original.task_pids(AGENT)) == (files, pids)
 
         assert run_cli(drill, "cluster", "resume").code == 5

@@ -37,6 +37,13 @@ def test_an_unusable_source_is_rejected(target):
         check_source(target.source)
 
 
+@pytest.mark.parametrize("name", [".", "cluster"])
+def test_the_first_host_checks_a_directory_that_the_user_cannot_read(target, monkeypatch, capsys, name):
+    monkeypatch.setattr("os.access", lambda path, mode: path != target.root / name)  # Root can read everything.
+    assert check_source(target.source) is None
+    assert "the first host checks the backup" in capsys.readouterr().err
+
+
 def test_a_damaged_state_is_skipped_with_a_warning_and_removed_only_on_request(target, capsys):
     target.add_state(1000)
     for pack in target.add_state(2000):

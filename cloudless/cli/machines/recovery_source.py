@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import tempfile
 from collections.abc import Mapping
 from dataclasses import replace
@@ -47,8 +48,8 @@ def check_source(source: RecoverySource) -> DownloadedState | None:
     url = source.target.url
     if not is_linux():
         reason = "checking a backup requires Linux"
-    elif is_directory(url) and not Path(url).exists():
-        reason = f"{url} does not exist on this machine"
+    elif is_directory(url) and not _is_readable(Path(url)):
+        reason = f"{url} does not exist on this machine, or you cannot read it"
     else:
         try:
             with report_to_stderr() as report:
@@ -60,6 +61,12 @@ def check_source(source: RecoverySource) -> DownloadedState | None:
             reason = error.message
     click.echo(f"note: {reason}; the first host checks the backup before any service is installed", err=True)
     return None
+
+
+def _is_readable(directory: Path) -> bool:
+    """The cluster writes its repositories as root, and denies access to all other users."""
+    mode = os.R_OK | os.X_OK
+    return os.access(directory, mode) and all(os.access(path, mode) for path in directory.glob("cluster*/"))
 
 
 def read_key(key_file: Path, option: str) -> str:

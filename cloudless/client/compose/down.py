@@ -107,7 +107,7 @@ def _build_confirmation(
 ) -> Confirmation:
     return Confirmation(
         namespace=volumes[0].namespace,
-        problem=f"volume {', '.join(volume.name for volume in volumes)} would be deleted with its data",
+        problem=f"these volumes would be deleted with their data: {', '.join(volume.name for volume in volumes)}",
         details=[f"Project {record.name} was last deployed by {last.user} from {last}" for last in record.origins[:1]],
         volumes=volumes,
         deletes_volumes=True,

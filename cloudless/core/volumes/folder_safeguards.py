@@ -26,6 +26,7 @@ from cloudless.core.volumes.folder_sync import ROOT, find_changed, parent_of
 
 BULK_DELETION_MIN_FILES = 5
 _ASSET_SUFFIXES = (".js", ".mjs", ".css", ".map", ".wasm")
+_CONTENT_HASH = re.compile(r"\.(?=\d*[a-f])[0-9a-f]{8,}\.")  # It needs a letter, which excludes dates.
 SQLITE_SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
@@ -94,6 +95,7 @@ def find_replaced_assets(applied: Index, new: Index) -> set[str]:
     """Return the removed files in whose place a build has put others, usually with a new hash in their names.
 
     These are scripts and style sheets in a directory that gets new ones, and any other file there that has a successor.
+    In other directories, the file also needs a name such as `logo.62b7e5a0.svg`.
     A subdirectory that exists in only one version counts as a part of its parent, because its name may be a hash too.
     """
     old_paths = {entry.path for entry in applied}
@@ -109,8 +111,13 @@ def find_replaced_assets(applied: Index, new: Index) -> set[str]:
     added = sorted(new_paths - common)
     rebuilt = {locate(path) for path in added if path.endswith(_ASSET_SUFFIXES)}
     successors = set(map(strip_hash, added))
-    candidates = (path for path in sorted(old_paths - common) if locate(path) in rebuilt)
-    return {path for path in candidates if path.endswith(_ASSET_SUFFIXES) or strip_hash(path) in successors}
+
+    def is_replaced(path: str) -> bool:
+        if locate(path) in rebuilt:
+            return path.endswith(_ASSET_SUFFIXES) or strip_hash(path) in successors
+        return bool(_CONTENT_HASH.search(basename(path))) and strip_hash(path) in successors
+
+    return set(filter(is_replaced, old_paths - common))
 
 
 def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:

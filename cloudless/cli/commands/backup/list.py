@@ -43,7 +43,13 @@ def status(volume: str | None) -> None:
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.recovery_status import RECOVERY, list_notes
     from cloudless.cli.output.serialization import to_plain
-    from cloudless.cli.output.volume_backup_views import POLICIES, REPOSITORIES, describe_periods, warn_about_errors
+    from cloudless.cli.output.volume_backup_views import (
+        DATA_LEGEND,
+        POLICIES,
+        REPOSITORIES,
+        describe_periods,
+        warn_about_errors,
+    )
 
     options = current()
     response, empty = _fetch(volume, include_recovery=True)
@@ -54,6 +60,8 @@ def status(volume: str | None) -> None:
         for line in (*list_notes(response.recovery), ""):
             click.echo(line)
     show_list(options, REPOSITORIES, response.repositories, empty=empty)
+    if options.output != "name" and any(info.state == "REPLACED" for info in response.repositories):
+        click.echo(f"STATE REPLACED: {DATA_LEGEND['replaced']}", err=True)
     for line in describe_periods(response) if options.output != "name" else ():
         click.echo(line)
     if response.policies and options.output != "name":

@@ -21,6 +21,11 @@ DELETED_REPOSITORIES_MAX = 10
 
 
 def require_not_paused(view: View, action: str) -> None:
+    if view.cluster is not None and view.cluster.drill:
+        raise Conflict(
+            f"cannot {action}: this cluster was restored for a drill, and does not write to backup targets",
+            hint="run the command on the original cluster",
+        )
     if catalog.is_paused(view):
         raise Conflict(
             f"cannot {action}: this cluster was recovered from a backup, and does not write to backup targets",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from cloudless.core.artifacts.file_index import Index
+from cloudless.core.artifacts.file_index import EntryKind, Index
 from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.text.control_characters import escape_controls
@@ -18,9 +18,10 @@ def list_irreplaceable(
 ) -> list[str]:
     """Return the deleted `paths` that are neither `tracked` by Git nor build output.
 
-    With `is_pipeline`, CI jobs upload both versions, so every file comes from a checkout or a build.
+    With `is_pipeline`, CI jobs upload both versions, so every file comes from a checkout or a build. A version
+    without any files is the result of a failed build.
     """
-    if is_pipeline:
+    if is_pipeline and any(entry.kind is not EntryKind.DIRECTORY for entry in new):
         return []
     assets = find_replaced_assets(deployed, new)
     return [path for path in paths if path not in tracked and path not in assets]
@@ -38,9 +39,9 @@ def find_deleted_files(facts: SafeguardFacts) -> Iterator[Risk]:
         elif deletion.irreplaceable:
             yield Risk(
                 RiskKind.DELETED_FILES,
-                f"{summarize_paths(deletion.irreplaceable)} would be deleted from the volume of {deletion.directory}, "
-                "because your copy of the directory lacks them, and they are not in Git",
-                "to keep them, copy them into that directory with `cloudless compose cp`",
+                f"files that are neither in your copy of {deletion.directory} nor in Git would be deleted from its "
+                f"volume: {summarize_paths(deletion.irreplaceable)}",
+                "to keep them, download them into that directory with `cloudless compose cp SERVICE:PATH DIRECTORY`",
                 ((facts.observed.namespace, deletion.volume),),
             )
 

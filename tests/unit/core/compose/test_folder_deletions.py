@@ -38,6 +38,24 @@ def test_a_pipeline_may_delete_whatever_it_has_uploaded():
     assert predict(["index.html", "logo.1.png"], ["index.html"], is_pipeline=True) == (["logo.1.png"], [])
 
 
+def test_a_pipeline_does_not_empty_a_folder():
+    assert predict(["index.html", "js/app.js"], [], is_pipeline=True)[1] == ["index.html", "js/app.js"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_replaced"),
+    [
+        ("logo.62b7e5a0.svg", "logo.11c0ffee.svg", True),
+        ("logo.62b7e5a0.svg", "icon.11c0ffee.svg", False),
+        ("orders.20270105.csv", "orders.20270106.csv", False),
+        ("avatar-62b7e5a0.jpg", "avatar-11c0ffee.jpg", False),
+    ],
+)
+def test_a_directory_without_scripts_may_contain_build_output(old, new, is_replaced):
+    irreplaceable = predict([f"media/{old}"], [f"media/{new}"])[1]
+    assert irreplaceable == ([] if is_replaced else [f"media/{old}"])
+
+
 @pytest.mark.parametrize("pattern", ["assets/{name}.{build}.js", "static/{build}/{name}.css"])
 def test_all_rebuilt_assets_are_deleted_without_a_question(pattern):
     old, new = ([pattern.format(name=name, build=build) for name in "abcdefgh"] for build in ("f00", "ba7"))

@@ -259,12 +259,14 @@ async def test_another_node_stores_the_backups_until_it_loses_its_disk(tmp_path)
         assert await list_states(rig) == []
 
 
+@pytest.mark.parametrize(("drill", "hint"), [(False, "cluster resume"), (True, "on the original cluster")])
 @virtually
-async def test_paused_cluster_does_not_touch_the_target(tmp_path):
+async def test_paused_cluster_does_not_touch_the_target(tmp_path, drill, hint):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
         before = rig.repository
-        await rig.put(keys.CLUSTER, ClusterRecord(id=rig.view.cluster.id, feature_level="0.9", automation_paused=True))
+        cluster = ClusterRecord(id=rig.view.cluster.id, feature_level="0.9", automation_paused=True, drill=drill)
+        await rig.put(keys.CLUSTER, cluster)
         await rig.settle(30 * DAY_S)
         assert (rig.repository, rig.problems) == (before, {})
         for request in (
@@ -272,7 +274,7 @@ async def test_paused_cluster_does_not_touch_the_target(tmp_path):
             rig.call("RunVolumeBackup", volume="data"),
             rig.call("DeleteVolumeBackups", volume="data", all=True),
         ):
-            with pytest.raises(errors.Conflict, match="cluster resume"):
+            with pytest.raises(errors.Conflict, match=hint):
                 await request
 
 
