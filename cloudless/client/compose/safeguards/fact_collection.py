@@ -103,6 +103,7 @@ def _collect_volume_inputs(deployment: Deployment, desired: DesiredProject) -> V
         volumes=deployment.volumes.keys(),
         claims=deployment.claims,
         created_at_ms={name: volume.created_at_ms for name, volume in deployment.volumes.items()},
+        node_ids={name: volume.node_id for name, volume in deployment.volumes.items()},
         find_image_paths=cache(_find_image_paths),
         list_reported_paths=cache(partial(_list_reported_paths, client, deployment.namespace)),
         list_records=cache(partial(_list_accessible_records, client)),

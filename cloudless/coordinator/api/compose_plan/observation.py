@@ -148,6 +148,7 @@ def observe_volumes(
         volumes=[name for other, name in volumes if other == namespace],
         claims=claims,
         created_at_ms={volume.name: volume.created_at_ms for volume in current if volume.namespace == namespace},
+        node_ids={volume.name: volume.node_id for volume in current if volume.namespace == namespace},
         list_reported_paths=list_reported_paths,
         list_records=list_records,
         has_volume=lambda other, name: (other, name) in volumes,

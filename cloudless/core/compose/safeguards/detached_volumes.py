@@ -25,7 +25,7 @@ class VolumeInputs:
     """The state that determines which volumes the services of a deployment will get.
 
     `volumes` names the volumes in the namespace, and `claims` maps the Docker name of each named volume to its claim.
-    `created_at_ms` has the time at which each volume was created, imported or restored.
+    `created_at_ms` has the time at which each volume was created, imported or restored, and `node_ids` its node.
     The lookups are functions, because they are expensive and most deployments do not need them:
 
     - `find_image_paths`: the `VOLUME` paths of an image, or None if the image is not available.
@@ -41,6 +41,7 @@ class VolumeInputs:
     volumes: Collection[str]
     claims: Mapping[str, str]
     created_at_ms: Mapping[str, int] = field(default_factory=dict)
+    node_ids: Mapping[str, str] = field(default_factory=dict)
     find_image_paths: Callable[[str], Collection[str] | None] = lambda image: None
     list_reported_paths: Callable[[str], list[str]] = lambda workload: []
     list_records: Callable[[], Iterable[tuple[str, ProjectRecord]]] = tuple

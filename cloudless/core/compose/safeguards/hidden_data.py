@@ -142,4 +142,6 @@ def _format_copy(facts: SafeguardFacts, hidden: HiddenLocation) -> str:
     subpath = "" if old.path == "." else f" --subpath {shlex.quote(old.path)}"
     export = f"cloudless volume export {namespace}/{old.storage.name} -f -"
     delete = f"cloudless volume delete {namespace}/{new.storage.name} && " if hidden.is_stale_copy else ""
-    return f"{delete}{export} | cloudless volume import {namespace}/{new.storage.name} -f -{subpath}"
+    node_id = facts.volumes.node_ids.get(old.storage.name)  # The service's other volumes are there too.
+    node = f" --node {node_id}" if node_id else ""
+    return f"{delete}{export} | cloudless volume import {namespace}/{new.storage.name} -f -{subpath}{node}"

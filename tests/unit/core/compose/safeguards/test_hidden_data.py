@@ -60,6 +60,12 @@ def test_another_source_gets_the_commands_that_copy_the_data(edit, source, volum
     assert find(edit(["./db:/x"], [f"{source}:/x"], prepared=[volume]), f"{DB}:.") == []
 
 
+def test_the_copy_stays_on_the_node_of_the_service(edit):
+    facts = edit(["./db:/x"], ["data:/x"])
+    (risk,) = find(replace(facts, volumes=replace(facts.volumes, node_ids={DB: "n2"})), f"{DB}:.")
+    assert risk.remedy.endswith("cloudless volume import shop/data -f - --node n2`")
+
+
 @pytest.mark.parametrize("before", [["./db:/x"], ["data:/x"], ["data:/x:ro"], ["/x"]])
 @pytest.mark.parametrize("is_down", [False, True])
 def test_a_removed_mount_is_a_risk_unless_it_is_known_to_be_empty(edit, before, is_down):
