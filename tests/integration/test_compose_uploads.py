@@ -61,7 +61,7 @@ def test_typo_in_a_writable_file_is_rolled_back(shell):
     (shell.folder / "html/index").unlink()
     for number in range(8):
         shell.write(f"html/plugin/{number}", "unhealthy")
-    assert "is running again" in shell.compose("up", "-d", code=10).stderr
+    assert "is running again" in shell.compose("up", "-d", "--accept=deleted-files", code=10).stderr
     assert execute(shell, "web", "ls /html; cat /html/*") == ["index", "upload"] * 2
     assert execute(shell, "db", "cat /db/table; hostname; stat -c %Y /proc/1") == database
 
