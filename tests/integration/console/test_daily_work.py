@@ -109,6 +109,7 @@ def find_the_rollback_on_the_home_page(page):
 
 def write_orders_in_a_terminal(page, content):
     follow(page, "Terminal")
+    page.locator("option:checked", has_text="web/0 on").wait_for(state="attached")  # The form requires a running task.
     click(page, "Connect")
     wait_for_text(page, "Connected to")
     page.keyboard.insert_text(f"echo {content} > /data/orders; echo status=$?")
