@@ -344,6 +344,11 @@ async def test_limits_of_a_process_are_set(rig: Rig) -> None:
     assert await rig.run("ulimit -c; ulimit -Sn; ulimit -Hn", security_context=security) == ["0", "50", "60"]
 
 
+async def test_a_hard_limit_can_be_unlimited(rig: Rig) -> None:
+    security = SecurityContext(rlimits=(Rlimit(name="cpu", soft=600, hard=-1),))
+    assert await rig.run("ulimit -St; ulimit -Ht", security_context=security) == ["600", "unlimited"]
+
+
 async def test_a_limit_too_low_for_startup_terminates_the_attempt(rig: Rig) -> None:
     security = SecurityContext(rlimits=(Rlimit(name="as", soft=4096, hard=4096),))
     await rig.start("true", security_context=security)

@@ -244,7 +244,7 @@ def read_lines(path: str) -> list[str]:
 
 def read_limit(line: str) -> tuple[str, tuple[int, int]]:
     """Parse a fixed-width line of /proc/PID/limits into (name, (soft, hard))."""
-    soft, hard = (-1 if word == "unlimited" else int(word) for word in line[26:].split()[:2])
+    soft, hard = (resource.RLIM_INFINITY if word == "unlimited" else int(word) for word in line[26:].split()[:2])
     return line[:26].strip(), (soft, hard)
 
 

@@ -38,7 +38,8 @@ def set_limits(limits: list[tuple[int, int, int]]) -> None:
         return
     import resource
 
-    for number, soft, hard in limits:
+    for number, *values in limits:
+        soft, hard = (resource.RLIM_INFINITY if value == -1 else value for value in values)
         try:
             resource.setrlimit(number, (soft, hard))
         except ValueError as error:  # Python raises ValueError for EPERM and EINVAL here
