@@ -48,7 +48,7 @@ jobs:
           init-shell: none
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - run: .ci/run ${{ matrix.options }}
 
   dependency-audit:
@@ -70,7 +70,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: python -m pip install --editable '.[dev]'
       # --confcutdir skips the fixtures for servers, which require Linux.
       - run: python -m pytest --confcutdir=tests/unit tests/unit/cli/macos

@@ -48,11 +48,11 @@ def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenar
     def collect_with_pytest(markers):
         return set(to_test_ids(run(sys.executable, "-m", "pytest", "tests", "--collect-only", "-q", "-m", markers)))
 
-    unprivileged, privileged, newest = collect("as_nobody"), collect("scripts/test"), collect("on_newest_python")
+    unprivileged, privileged, oldest = collect("as_nobody"), collect("scripts/test"), collect("on_oldest_python")
     assert unprivileged.keys() | privileged.keys() == collect_with_pytest("not slow and not fault")
     assert {*unprivileged.values(), *privileged.values()} == {1}
     assert unprivileged.keys() & privileged.keys(), "the tests with the marker any_user run as both users"
-    assert newest.keys() == {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
+    assert oldest.keys() == {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
 
 
 def test_the_parts_contain_every_other_stage_of_the_full_run():
@@ -64,7 +64,7 @@ def test_each_part_is_expected_to_take_less_than_an_hour():
     """If this test fails, add a part to the workflow."""
     durations = load_durations(ROOT)
     other_stages_s = RUN_S - compute_budget_s(durations)
-    assert 2 * other_stages_s < HOUR_S, "part 1 repeats most tests on the newest Python"
+    assert 2 * other_stages_s < HOUR_S, "part 1 repeats most tests on the oldest Python"
     recorded = durations["system"]
     for suites in split_into_parts(map(Suite, recorded), recorded, len(PARTS) - 1):
         assert sum(estimate_elapsed_s(str(suite), recorded) for suite in suites) < HOUR_S

@@ -20,7 +20,7 @@ from tests.selection.suites import Durations, Suite, estimate_elapsed_s
 
 RUN_S = 30 * 60
 OTHER_STAGES_S = 6 * 60
-"""The time that the installation, the static checks, the manual and the newest Python add to a run."""
+"""The time that the installation, the static checks, the manual and the oldest Python add to a run."""
 ROTATION_S = 3 * 60
 CHANGES_MIN_S = 5 * 60
 """The changed subjects get this time even if the core and the earlier releases have used the budget."""

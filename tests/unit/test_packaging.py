@@ -43,7 +43,7 @@ def test_every_python_that_is_named_may_install_it():
     named = [
         line.rpartition(" ")[2] for line in config["metadata"]["classifiers"].splitlines() if "Python :: 3." in line
     ]
-    assert named == ["3.11", "3.12", "3.13", "3.14"]
+    assert named == ["3.11", "3.12", "3.13", "3.14", "3.15"]
     assert config["options"]["python_requires"] == ">=3.11"
 
 

@@ -14,6 +14,7 @@ from tests.waiting import DEADLINE_S
 
 PYTHON = """#!/bin/sh
 case "$*" in
+  *sys.executable*) echo "$0" ;;
   *sys.prefix*) echo "$PWD/.venv" ;;
   "-m venv"*) mkdir -p .venv/bin && cp "$0" .venv/bin/python && echo "$PWD/.venv" >.venv/bin/activate ;;
   *--editable*) echo "${*##*--editable }" >>asked ;;
@@ -24,7 +25,7 @@ esac
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     (tmp_path / "scripts").mkdir()
-    for name in ("scripts/setup", "scripts/constraints.txt", "setup.cfg", "pyproject.toml"):
+    for name in ("scripts/setup", "scripts/constraints.txt", "setup.cfg", "pyproject.toml", ".python-version"):
         shutil.copy(ROOT / name, tmp_path / name)
     (tmp_path / "python").write_text(PYTHON)
     (tmp_path / "python").chmod(0o755)

@@ -159,7 +159,7 @@ class HttpServer:
 
 def _should_log(record: logging.LogRecord) -> bool:
     """Return whether an aiohttp log record should be kept. Errors caused by malformed client requests are dropped."""
-    return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
+    return not record.exc_info or not isinstance(record.exc_info[1], HttpProcessingError)
 
 
 async def _pump(request: web.Request, response: web.StreamResponse, stream: StreamingResponse) -> None:

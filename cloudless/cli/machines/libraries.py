@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from importlib.resources import files
 
-TESTED_PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+TESTED_PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 NO_INDEX = "the host cannot use its Python package index"
 """The line that a failed installation prints before the output of its unsuccessful request to the index."""
 

@@ -8,7 +8,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import database_check_pb2 as cloudless_dot_rpc_dot_v1_dot_database__check__pb2
 from cloudless.rpc.v1 import exec_pb2 as cloudless_dot_rpc_dot_v1_dot_exec__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -5,7 +5,7 @@ import warnings
 
 from cloudless.rpc.v1 import node_storage_pb2 as cloudless_dot_rpc_dot_v1_dot_node__storage__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -23,7 +23,7 @@ _DETAIL_INDENT = " " * 13
 
 def show_summary(options: Options, namespace: str, summary: CheckProtectionResponse, *, is_brief: bool) -> None:
     lines = _format_brief_summary(summary) if is_brief else _format_full_summary(summary)
-    document = {"project": namespace} | to_plain(summary)
+    document = {"project": namespace, **to_plain(summary)}
     for failure in document["failures"]:
         del failure["reasonCount"]  # It only selects the lines of the brief summary.
     show_result(options, [f"What project {namespace} survives:", *lines], document)

@@ -75,7 +75,7 @@ class SessionHandlers:
         content = f"{current_actor()}/{creator.session_id}/".encode() + serialize_request(request)
         # The reserved space is for the users who can free space.
         written = await self._access.write(request.options, content, decide, context, allow_low_space=not is_viewer())
-        answer = written.answer | {"url": decrypt_token(self._issuer, written.answer["url"])}
+        answer: dict[str, Any] = written.answer | {"url": decrypt_token(self._issuer, written.answer["url"])}
         return pb.CreateSignInLinkResponse(header=self._access.header(written.revision), user=name, **answer)
 
     def _plan_user(self, view: View, name: str, grant: Grant | None, now_ms: int) -> tuple[IdentityRecord, Change]:
