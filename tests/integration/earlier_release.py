@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.adapters.host import descriptors
 from cloudless.core.versions import has_reached
 from tests.architecture.tree import ROOT
 from tests.waiting import DEADLINE_S
@@ -45,6 +46,14 @@ those changes were first published in 0.7.0.
 """
 _SERVER = Path(__file__).with_name("command_server.py")
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
+_DESCRIPTOR_FUNCTIONS = """
+import os, signal
+from cloudless import _descriptors
+os.pidfd_open = _descriptors.open_pidfd
+os.memfd_create = lambda name, flags=0: _descriptors.create_memfd(name)
+os.MFD_CLOEXEC = 1
+signal.pidfd_send_signal = _descriptors.signal_pidfd
+"""
 
 
 def includes(release: str, version: str) -> bool:
@@ -82,7 +91,16 @@ def unpack(folder: Path, release: str, checkout: Path = ROOT, with_tests: bool =
             if stat.S_ISLNK(entry.external_attr >> 16):  # `zipfile` extracts a symlink as a regular file.
                 (folder / entry.filename).unlink()
                 (folder / entry.filename).symlink_to(archive.read(entry).decode())
+    if not includes(release, "0.12"):
+        _add_descriptor_functions(folder / "cloudless")
     return folder
+
+
+def _add_descriptor_functions(package: Path) -> None:
+    """Releases before 0.12 call functions that conda's builds of Python lack."""
+    shutil.copy(descriptors.__file__, package / "_descriptors.py")
+    with (package / "__init__.py").open("a") as file:
+        file.write(_DESCRIPTOR_FUNCTIONS)
 
 
 def unpack_shared(directories: pytest.TempPathFactory, release: str) -> Path:

@@ -67,8 +67,10 @@ def offline():
 @pytest.fixture(scope="module")
 def newest(tmp_path_factory):
     directory = tmp_path_factory.mktemp("newest")
+    client = Server(directory / "client", OLDEST)
+    assert client.install(build_bundle(sys.executable, directory / "client-bundle")) == (0, [])
     server = Server(directory / "server", NEWEST)
-    assert server.install(build_bundle(sys.executable, directory / "bundle")) == (0, [])
+    assert server.install(build_bundle(client.directory / "bin/python", directory / "bundle")) == (0, [])
     return server
 
 

@@ -1,6 +1,7 @@
 """Capture and transfer snapshots between real Btrfs pools, over gRPC with mutual TLS."""
 
 import asyncio
+import fcntl
 import hashlib
 import mmap
 import os
@@ -87,7 +88,7 @@ async def test_a_full_copy_is_followed_by_increments_and_can_be_cloned(pair, rou
     (pair.volume / "log").write_bytes(b"commit" * 5000)
     for name in ("table", "log"):  # the stream refers to extents of both the parent and the new snapshot
         with (pair.volume / name).open("rb") as source, (pair.volume / f"{name}-reflink").open("wb") as target:
-            os.copy_file_range(source.fileno(), target.fileno(), len(TABLE))
+            fcntl.ioctl(target, fcntl.FICLONE, source.fileno())
     assert 0 < await pair.replicate("s2") < len(TABLE) / 10
     assert await pair.replicate("s2") == 0
     assert pair.read_standby("s2", "table-reflink") == TABLE
@@ -190,7 +191,7 @@ def read_tree(root):
 def change_files(volume, name):
     """Overwrite, reflink, create and rename files."""
     with (volume / "table").open("r+b") as table, (volume / f"{name}-reflink").open("wb") as reflink:
-        os.copy_file_range(table.fileno(), reflink.fileno(), len(TABLE))
+        fcntl.ioctl(reflink, fcntl.FICLONE, table.fileno())
         os.pwrite(table.fileno(), os.urandom(8192), 40_960)
     (volume / name).mkdir()
     (volume / f"{name}-reflink").rename(volume / name / "reflink")
