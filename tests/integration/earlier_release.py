@@ -49,7 +49,7 @@ _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 _DESCRIPTOR_FUNCTIONS = """
 import os, signal
 from cloudless import _descriptors
-os.pidfd_open = _descriptors.open_pidfd
+os.pidfd_open = lambda pid, flags=0: _descriptors.open_pidfd(pid)
 os.memfd_create = lambda name, flags=0: _descriptors.create_memfd(name)
 os.MFD_CLOEXEC = 1
 signal.pidfd_send_signal = _descriptors.signal_pidfd
