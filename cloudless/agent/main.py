@@ -6,6 +6,7 @@ import asyncio
 import gc
 import os
 import sys
+import warnings
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING
 
@@ -29,6 +30,7 @@ def main(*, supervised: bool = False) -> int:
     # Otherwise gRPC's C core writes every lost connection directly to stderr, bypassing the agent's logger.
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
     limit_arenas(1)  # the agent's many threads are mostly idle
+    _omit_charset_detection()
     try:
         settings = read_agent_settings()
         start_observability("agent", settings)
@@ -53,6 +55,12 @@ def clear_host(settings: AgentSettings) -> CleanupResult:
     from cloudless.agent.host_cleanup import clean_up_host
 
     return asyncio.run(clean_up_host(settings))
+
+
+def _omit_charset_detection() -> None:
+    """Make `requests` assume UTF-8, which Docker and registries send. Its detection library takes more than 2 MB."""
+    sys.modules["charset_normalizer"] = None  # type: ignore[assignment]
+    warnings.filterwarnings("ignore", "Unable to find acceptable character detection dependency")
 
 
 async def _run(agent: Coroutine[None, None, None]) -> None:

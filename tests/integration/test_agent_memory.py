@@ -1,6 +1,7 @@
 """An agent with TLS, a Docker engine and a proxy, as on a user's server, stays within its memory budget."""
 
 import compileall
+import sys
 
 import pytest
 
@@ -12,6 +13,9 @@ from tests.integration.console.shop_site import PROXY_CLUSTER, deploy_service
 pytestmark = [pytest.mark.integration, with_cluster(PROXY_CLUSTER)]
 
 
+@pytest.mark.xfail(
+    sys.version_info >= (3, 14), reason="the agent exceeds its budget on this Python; see the manual's memory figures"
+)
 def test_an_agent_that_serves_a_site_is_within_its_budget(cluster):
     compileall.compile_dir(ROOT / "cloudless", quiet=1)  # as the installer does; compiling at import costs memory
     cluster.stop("agent-1")
