@@ -36,7 +36,7 @@ STAGES = {
     "postgres:18": "postgres18",
     "matrixdotorg/synapse:latest": "synapse",
     "redis:7": "redis",
-    "python:3.11-slim": "python",
+    "python:3.15-slim": "python",
 }
 """The Dockerfile in `images/` that replaces each official image."""
 _DIRECTORY = CACHE / "apps"

@@ -165,7 +165,7 @@ class Django(Application):
     """A record is a note that the Celery worker has processed."""
 
     def install(self) -> None:
-        self.project.pull_base_image("python:3.11-slim")
+        self.project.pull_base_image("python:3.15-slim")
         super().install()
 
     def write(self, record: str) -> None:

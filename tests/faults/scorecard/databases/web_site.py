@@ -36,7 +36,7 @@ class WebSite(DatabaseSite):
 
     def build_services(self) -> dict[str, Any]:
         web = {
-            "image": f"{self.testbed.images.registry}/python:3.11-slim",
+            "image": f"{self.testbed.images.registry}/python:3.15-slim",
             "restart": "always",
             "command": ["python", "-c", _SERVER],
             "environment": {"PGPASSWORD": PASSWORD},
