@@ -13,7 +13,6 @@ import shutil
 import socket
 import ssl
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http import HTTPStatus
@@ -24,7 +23,7 @@ from typing import Any
 from tests.architecture.tree import ROOT
 from tests.faults.hosts.directory_lock import lock_directory
 from tests.faults.hosts.host import SMALL_HOST, Host, HostSize, create_network, delete_network
-from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, ROOT_IMAGE, SSH_KEY
+from tests.faults.hosts.root_image import BUSYBOX_ARCHIVE, CACHE, CLIENT_PYTHON, ROOT_IMAGE, SSH_KEY
 from tests.faults.rig.trial import Trial
 from tests.integration.earlier_release import unpack
 from tests.waiting import DEADLINE_S, wait_until
@@ -36,7 +35,7 @@ SSH_OPTIONS = tuple(
     for option in ("-F /dev/null", f"-i {SSH_KEY}", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null")
 )
 _COORDINATOR_NAME = "coordinator.cloudless"
-_CLI = (sys.executable, "-P", "-m", "cloudless.cli.main")
+_CLI = (str(CLIENT_PYTHON), "-P", "-m", "cloudless.cli.main")
 
 
 class HostCluster:
@@ -192,7 +191,7 @@ def _copy(source: Path, target: Path) -> None:
 def _hash_source(source: Path) -> str:
     """Return a hash of the code that is installed. It includes the date, because the hosts' certificates expire."""
     digest = hashlib.sha256(f"{ROOT_IMAGE} {datetime.datetime.now(datetime.UTC).date()}".encode())
-    patterns = ("cloudless/**/*.py", "cloudless/**/*.sh", "etcd/**/*.py", "console/src/**/*.*")
+    patterns = ("cloudless/*.txt", "cloudless/**/*.py", "cloudless/**/*.sh", "etcd/**/*.py", "console/src/**/*.*")
     for path in sorted(path for pattern in patterns for path in source.glob(pattern)):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:12]

@@ -14,6 +14,7 @@ import subprocess
 from pathlib import Path
 
 from cloudless.adapters.caddy.binary_lookup import find_caddy
+from tests.architecture.tree import ROOT
 from tests.docker_engine import find_busybox
 from tests.faults.hosts.directory_lock import lock_directory
 
@@ -25,6 +26,7 @@ PACKAGES = (
 ROOT_IMAGE = CACHE / f"root-{hashlib.sha256(PACKAGES.encode()).hexdigest()[:8]}"
 SSH_KEY = ROOT_IMAGE / "root/.ssh/id_ed25519"
 BUSYBOX_ARCHIVE = "/srv/busybox.tar"
+CLIENT_PYTHON = CACHE / "client/bin/python"
 
 
 def find_lack() -> str:
@@ -43,6 +45,7 @@ def build() -> None:
     with lock_directory(CACHE):
         if not ROOT_IMAGE.exists():
             _build_root()
+        _install_client()
         _add_program("caddy", find_caddy())
         if restic := shutil.which("restic"):
             _add_program("restic", Path(restic))
@@ -56,6 +59,13 @@ def _build_root() -> None:
     _add_ssh_key(partial)
     _add_busybox_archive(partial)
     partial.rename(ROOT_IMAGE)
+
+
+def _install_client() -> None:
+    """Install the CLI with the hosts' Python, so that it can upload the libraries that they cannot download."""
+    subprocess.run(["/usr/bin/python3", "-m", "venv", CLIENT_PYTHON.parents[1]], check=True)
+    options = ("--quiet", "--quiet", "--constraint", ROOT / "cloudless/constraints.txt", "--editable", ROOT)
+    subprocess.run([CLIENT_PYTHON, "-m", "pip", "install", *options], check=True)
 
 
 def _add_program(name: str, source: Path) -> None:
