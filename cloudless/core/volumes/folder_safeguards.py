@@ -117,7 +117,7 @@ def find_replaced_assets(applied: Index, new: Index) -> set[str]:
             return path.endswith(_ASSET_SUFFIXES) or strip_hash(path) in successors
         return bool(_CONTENT_HASH.search(basename(path))) and strip_hash(path) in successors
 
-    return set(filter(is_replaced, old_paths - common))
+    return {path for path in old_paths - common if is_replaced(path)}
 
 
 def _find_deleted_in_bulk(applied: Index, new: Index) -> dict[str, str]:

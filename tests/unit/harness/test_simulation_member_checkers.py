@@ -211,11 +211,15 @@ def test_dropping_an_authority_that_somebody_still_needs_is_refused() -> None:
     sight = Sight(trust.TrustedToTheEnd)
     sight.clocks = {"n1": SimpleNamespace(wall_ms=lambda: 1_000)}  # type: ignore[attr-defined]
     sight.options.certificates = SimpleNamespace(lifetime_s=1.0)
-    disk = SimpleNamespace(held=held(900))
+    disk = SimpleNamespace(held=held(900), holdings=None)
     sight.trust = SimpleNamespace(disks={"n1": disk}, is_waiting=lambda name: False)  # type: ignore[attr-defined]
     gone = {keys.authority("cluster-1"): authority(AuthorityPurpose.CLUSTER, 1, AuthorityPhase.RETIRING)}
     sight.tell(sight.stored(before=gone))
     disk.held = held(1_100)
+    sight.refuses(sight.stored(before=gone))
+    disk.holdings = SimpleNamespace(get_issuing=lambda purpose: SimpleNamespace(id="cluster-1"))
+    sight.tell(sight.stored(before=gone))  # The coordinator has missed the change of the signing CA.
+    disk.holdings = SimpleNamespace(get_issuing=lambda purpose: SimpleNamespace(id="cluster-2"))
     sight.refuses(sight.stored(before=gone))
     disk.held = held(1_100, b"leaf PEM 2")
     sight.tell(sight.stored(before=gone))

@@ -77,9 +77,9 @@ class OneIssuer(Checker):
 class TrustedToTheEnd(Checker):
     """Checks that no CA is removed while an unexpired certificate that it issued is still in use.
 
-    There are two exceptions. Coordinators that wait to become voters sign their own certificates and receive no updates
-    (`docs/reference/security.md`). A coordinator that has received no updates for most of a certificate lifetime issues
-    short-lived certificates.
+    Coordinators sign their own certificates, so they are exempt if they wait to become voters, or have missed the whole
+    phase in which the new CA signs (`docs/reference/security.md`). Short-lived certificates are exempt too. They come
+    from a coordinator that has received no updates for most of a certificate lifetime.
     """
 
     def on_Stored(self, stored: Stored) -> None:
@@ -91,6 +91,8 @@ class TrustedToTheEnd(Checker):
         for name, disk in self.world.trust.disks.items():
             held, clock = disk.held, self.world.clocks.get(name)
             if held is None or clock is None or not held.chain_pem.endswith(pem) or self.world.trust.is_waiting(name):
+                continue
+            if disk.holdings is not None and disk.holdings.get_issuing(AuthorityPurpose.CLUSTER).id == authority_id:
                 continue
             lasts_ms = held.validity.not_after_ms - held.validity.not_before_ms
             if lasts_ms <= SHORT_LIFETIMES * self.world.options.certificates.lifetime_s * 1000:
