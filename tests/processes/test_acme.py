@@ -30,10 +30,13 @@ def as_proxy(rig):
 
 async def issue_fail_renew_and_resume(rig, directory, roots):
     await rig.use(directory, roots, "ann@example.com")
-    await rig.route("app.test", "elsewhere.test", long := f"{'a' * 63}.test")
+    hosts = ("app.test", f"{'a' * 63}.test", "elsewhere.test")
     async with rig.leading():
-        assert [(await settled(rig, host)).problem for host in ("app.test", long)] == ["", ""]
-        assert (await settled(rig, "elsewhere.test")).problem.startswith("the certificate authority reported: ")
+        for count, host in enumerate(hosts, 1):  # Caddy's authority can fail with 500 if an account's orders overlap.
+            await rig.route(*hosts[:count])
+            await settled(rig, host)
+        assert [rig.status(host).problem for host in hosts[:2]] == ["", ""]
+        assert rig.status("elsewhere.test").problem.startswith("the certificate authority reported: ")
     first, fetched = await rig.served(), []
 
     class Dying(AcmeSession):
