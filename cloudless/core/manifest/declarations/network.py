@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from operator import itemgetter
 
-from cloudless.core import feature_gates
 from cloudless.core.manifest import ingress, names, networks, ports, route_access
-from cloudless.core.manifest.fields.declaration import Field, Nested, Record, RecordList, Since, always
+from cloudless.core.manifest.fields.declaration import Field, Nested, Record, RecordList, always
 from cloudless.core.manifest.fields.value_types import (
     BYTES,
     FLAG,
@@ -19,21 +18,10 @@ from cloudless.core.manifest.fields.value_types import (
     Text,
     TextList,
 )
-from cloudless.core.model import ExecutorKind, ForwardAuth, PortProtocol, Route, RouteProtocol, RouteTls, WorkloadSpec
-from cloudless.core.model.service import ALL_ADDRESSES
-from cloudless.core.text.urls import ANY_HOST, URL_LENGTH_MAX
+from cloudless.core.model import ExecutorKind, ForwardAuth, PortProtocol, Route, RouteProtocol, RouteTls
+from cloudless.core.text.urls import URL_LENGTH_MAX
 
-_SERVICE_GATE = (Since("0.3", feature=""),)
-"""Service settings are not part of a task, so they do not restrict its placement."""
-_STICKY_GATE = (Since("0.7", feature=""),)
-_PRIVATE_GATE = (Since(feature_gates.PRIVATE_ROUTES, feature=""),)
-_GAPS_GATE = (Since(feature_gates.ROUTE_GAPS, feature=""),)
 _URL = Text(URL_LENGTH_MAX)
-
-
-def _is_udp_of_process(port: ports.PortEntry, spec: WorkloadSpec) -> bool:
-    return port.protocol is PortProtocol.UDP and spec.executor is ExecutorKind.PROCESS
-
 
 SERVICE_PORT_FIELDS = (
     Field(
@@ -42,8 +30,6 @@ SERVICE_PORT_FIELDS = (
         PORT_NUMBER,
         "The port number that clients use when they connect to the workload's [DNS name](network.md#dns-names). "
         "Clients can also use the `containerPort` or `hostPort` number with that DNS name.",
-        since=(Since("0.3", when=lambda port, _: port.port and not port.published, feature=""),),
-        reported_as="ports[].port",
         default_label="none",
     ),
     Field(
@@ -52,8 +38,6 @@ SERVICE_PORT_FIELDS = (
         PORT_NUMBER,
         "A port to publish on every node. The port is open to all clients. Only one workload in the cluster can "
         "publish a given port. See [ports](network.md#ports).",
-        since=_SERVICE_GATE,
-        reported_as="ports[].publish",
         default_label="none",
     ),
     Field(
@@ -62,8 +46,6 @@ SERVICE_PORT_FIELDS = (
         Custom(ports.read_address, TEXT),
         "Publishes the port only on this address, such as `127.0.0.1`. `0.0.0.0` states that `publish` or `hostPort` "
         "is [meant to be open](safeguards.md#open-ports-and-second-domains) to all clients.",
-        since=(Since("0.3", when=lambda port, _: port.published_address not in ("", ALL_ADDRESSES), feature=""),),
-        reported_as="ports[].publishAddress",
         label="IPv4 address",
         default_label="all addresses",
     ),
@@ -102,7 +84,6 @@ _PORT = Record(
             "protocol",
             Choice(PortProtocol),
             "The transport protocol of the port. UDP ports cannot be used in probes.",
-            since=(Since("0.3", when=_is_udp_of_process, feature=""),),
         ),
         *SERVICE_PORT_FIELDS,
     ),
@@ -130,14 +111,12 @@ PORTS = (
         FLAG,
         "Makes every port that the container listens on reachable under the workload's DNS name, even if the port is "
         "not declared.",
-        since="0.3",
     ),
     Field(
         "aliases",
         "service.aliases",
         Custom(names.read_aliases, TextList(names.ALIASES_MAX)),
         "Additional DNS names for the workload within its namespace. An alias cannot contain dots.",
-        since=_SERVICE_GATE,
     ),
     Field(
         "networks",
@@ -146,7 +125,6 @@ PORTS = (
         "The networks that the workload joins. By default, a workload is visible to all other workloads. If you list "
         "networks, it is visible only to workloads in the same namespace that join one of those networks. The "
         "built-in network `cluster` contains every workload in the cluster.",
-        since=_SERVICE_GATE,
     ),
     Field(
         "sharedNetworks",
@@ -155,7 +133,6 @@ PORTS = (
         "The [shared networks](network.md#shared-networks) that the workload joins, which connect it "
         "to workloads in other namespaces. Each entry is a cluster-wide name, or `NAMESPACE/NETWORK` for one of the "
         "`networks` of another namespace.",
-        since=(Since("0.7", feature=""),),
     ),
     Field(
         "staticAddresses",
@@ -163,7 +140,6 @@ PORTS = (
         Custom(networks.read_static_addresses, networks.STATIC_ADDRESSES),
         "Maps an entry of `networks` or `sharedNetworks` to a [static IPv4 address]"
         "(network.md#static-addresses) at which the members of that network reach the workload.",
-        since=(Since("0.7", feature=""),),
     ),
     Field(
         "internalOnly",
@@ -171,14 +147,12 @@ PORTS = (
         FLAG,
         "Lets the container [reach only other workloads](../guides/networking.md#block-internet-access). Connections "
         "to any other address are blocked, and external host names are not resolved.",
-        since="0.7",
     ),
     Field(
         "noNetwork",
         "container.no_network",
         FLAG,
         "Runs the container without a network. The container has only a loopback interface.",
-        since="0.7",
     ),
 )
 
@@ -211,7 +185,6 @@ _ROUTE = Record(
             Custom(ingress.read_hosts, _URL, itemgetter(0), parses_omitted=True),
             "The host name to match, such as `app.example.com`. In `*.example.com`, the wildcard matches exactly one "
             'DNS label. The value `"*"` matches every host that has no route of its own.',
-            since=(Since("0.7", when=lambda route, _: ANY_HOST in route.hosts, feature=""),),
             written=lambda route: len(route.hosts) == 1,
             is_shorthand=True,
             label="host name",
@@ -302,7 +275,6 @@ _ROUTE = Record(
             "allow_from",
             Custom(route_access.read_ranges, TextList(route_access.RANGES_MAX)),
             "The IP addresses and ranges of the clients that may use the route. Other clients get status 403.",
-            since=_PRIVATE_GATE,
             default_label="all clients",
         ),
         Field(
@@ -310,10 +282,9 @@ _ROUTE = Record(
             "forward_auth",
             Nested(_FORWARD_AUTH),
             "Lets an [authentication service](ingress.md#private-routes) approve each request.",
-            since=_PRIVATE_GATE,
             label="mapping",
         ),
-        Field("compress", "compress", FLAG, "Compresses text responses with zstd or gzip.", since=_PRIVATE_GATE),
+        Field("compress", "compress", FLAG, "Compresses text responses with zstd or gzip."),
         Field(
             "maxBodySize",
             "body_bytes_max",
@@ -326,14 +297,12 @@ _ROUTE = Record(
             "sticky",
             FLAG,
             "Sets a cookie that keeps each client on the same task. See [sticky sessions](ingress.md#sticky-sessions).",
-            since=_STICKY_GATE,
         ),
         Field(
             "stickyCookie",
             "sticky_cookie",
             Custom(ingress.read_cookie_name, Text(ingress.COOKIE_NAME_LENGTH_MAX)),
             "The name of the cookie that `sticky` sets.",
-            since=_STICKY_GATE,
             label="cookie name",
             default_label="derived from the workload and port",
         ),
@@ -343,7 +312,6 @@ _ROUTE = Record(
             Custom(ingress.read_hold_timeout, ingress.HOLD_TIMEOUT),
             "How long requests wait while the workload has no ready task, at most 5 minutes. If it is 0, they fail "
             "immediately.",
-            since=_GAPS_GATE,
             default_label="30",
         ),
         Field(
@@ -352,7 +320,6 @@ _ROUTE = Record(
             Custom(ingress.read_error_page, TEXT),
             "The HTML page that browsers get if the proxy cannot reach a task. In a Compose file, it can also be a "
             "path, such as `./error.html`.",
-            since=_GAPS_GATE,
             label="name of a config",
             default_label="a built-in page",
         ),
@@ -362,7 +329,6 @@ _ROUTE = Record(
             Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
             "Whether the proxy [logs the route's requests](requests.md#what-is-logged). With `addresses`, it also logs "
             "the address of each client.",
-            since=(Since(feature_gates.REQUEST_LOG, feature=""),),
             label="true, false or `addresses`",
             default_label="true",
         ),
@@ -376,5 +342,4 @@ INGRESS = Field(
     RecordList(_ROUTE, 32, "a host name or a mapping with a `host` field", complete=ingress.check_route),
     "[Routes](../guides/https.md) for HTTP and HTTPS requests from outside the cluster. As a shorthand, you "
     "can list only the host names, as in `ingress: [app.example.com]`.",
-    since=_SERVICE_GATE,
 )
