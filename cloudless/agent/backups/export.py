@@ -13,6 +13,7 @@ from contextlib import aclosing
 
 from cloudless.adapters.host.tar_stream import pack
 from cloudless.agent.backups.capture import VolumeCapture
+from cloudless.agent.state.folder_sync import read_sync_state
 from cloudless.agent.state.volumes import CLAIM_DATA
 from cloudless.core.volumes.names import is_claim
 from cloudless.errors import BackupError
@@ -50,8 +51,15 @@ async def _produce(
     async with capture.copy([request.volume_id], request.freeze_timeout_s) as captured:
         copy = captured.volumes[request.volume_id]
         summary = ExportVolumeResponse.Summary(size_bytes=copy.size_bytes, freeze_s=captured.freeze_s)
+        directory = copy.path
+        if is_claim(request.volume_name):
+            directory = copy.path / CLAIM_DATA
+            applied = await asyncio.to_thread(read_sync_state, directory)
+            summary.folder.CopyFrom(
+                ExportVolumeResponse.AppliedFolder(digest=applied.digest, since_ms=applied.since_ms)
+            )
         await queue.put(ExportVolumeResponse(summary=summary))
-        async with aclosing(pack(copy.path / CLAIM_DATA if is_claim(request.volume_name) else copy.path)) as archive:
+        async with aclosing(pack(directory)) as archive:
             async for chunk in archive:
                 await asyncio.to_thread(checksum.update, chunk)
                 try:

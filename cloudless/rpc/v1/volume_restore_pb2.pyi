@@ -478,18 +478,48 @@ class ExportVolumeResponse(_message.Message):
 
         SIZE_BYTES_FIELD_NUMBER: _builtins.int
         FREEZE_S_FIELD_NUMBER: _builtins.int
+        FOLDER_FIELD_NUMBER: _builtins.int
         size_bytes: _builtins.int
         """The total size of the volume's files."""
         freeze_s: _builtins.float
+        @_builtins.property
+        def folder(self) -> Global___ExportVolumeResponse.AppliedFolder:
+            """Absent if the volume is not a claim, or if its agent does not report the version."""
+
         def __init__(
             self,
             *,
             size_bytes: _builtins.int = ...,
             freeze_s: _builtins.float = ...,
+            folder: Global___ExportVolumeResponse.AppliedFolder | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["folder", b"folder", "freeze_s", b"freeze_s", "size_bytes", b"size_bytes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class AppliedFolder(_message.Message):
+        """The version of a pushed folder that was last synced into the volume."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DIGEST_FIELD_NUMBER: _builtins.int
+        SINCE_MS_FIELD_NUMBER: _builtins.int
+        digest: _builtins.str
+        """Empty if no sync has finished."""
+        since_ms: _builtins.int
+        """When that version was deployed."""
+        def __init__(
+            self,
+            *,
+            digest: _builtins.str = ...,
+            since_ms: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["freeze_s", b"freeze_s", "size_bytes", b"size_bytes"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "since_ms", b"since_ms"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from cloudless.client.compose.deployment import Deployment
 from cloudless.client.environment import copy_environment
 from cloudless.client.operations.volumes.volume_export import create_file, export_volume
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
 
 class Archives:
@@ -29,7 +30,17 @@ class Archives:
         for volume in volumes:
             if not self.locate(volume).exists():
                 with create_file(self.locate(volume)) as write:
-                    export_volume(deployment.client, deployment.namespace, volume, write)
+                    summary = export_volume(deployment.client, deployment.namespace, volume, write)
+                    with create_file(self._locate_summary(volume)) as write_summary:
+                        write_summary(summary.SerializeToString())
+
+    def read_applied_folder(self, volume: str) -> ExportVolumeResponse.AppliedFolder | None:
+        """Return the folder version that a downloaded volume has applied, or None if it is unknown."""
+        try:
+            summary = ExportVolumeResponse.Summary.FromString(self._locate_summary(volume).read_bytes())
+        except FileNotFoundError:
+            return None
+        return summary.folder if summary.HasField("folder") else None
 
     def discard(self, volumes: Iterable[str]) -> None:
         """Delete outdated archives, and the incomplete ones of a killed command."""
@@ -39,3 +50,6 @@ class Archives:
     def delete(self) -> None:
         """Also delete the archives that a killed command has left."""
         shutil.rmtree(self._project_directory, ignore_errors=True)
+
+    def _locate_summary(self, volume: str) -> Path:
+        return self.directory / f"{volume}.summary"

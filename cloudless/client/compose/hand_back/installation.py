@@ -27,7 +27,7 @@ from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.hand_back.anonymous_data import AnonymousSource, list_anonymous_sources
 from cloudless.core.compose.hand_back.record import HandBackRecord
 
-EDITS_SHOWN_MAX = 10
+PATHS_SHOWN_MAX = 10
 
 
 class Installation:
@@ -76,7 +76,7 @@ class Installation:
 
     def _install_folder(self, folder: Folder) -> None:
         local = LocalFolder(folder, self._archives.locate(folder.name), self._engine)
-        history = local.read_history(self._deployment)
+        history = local.read_history(self._deployment, self._archives.read_applied_folder(folder.name))
         listing = {}
         if local.path.exists():
             prefix = f"{self._project.name}_{folder.name}"
@@ -84,12 +84,18 @@ class Installation:
             listing = listings.read_listing(str(local.path))
             for path in copied & listing.keys():  # A truncated file must not count as an edit.
                 del listing[path]
+        merge = local.plan(history, listing)
+        if merge.overwritten:  # After an interruption, the repeated command could no longer list these files.
+            kept = ", ".join(volume for source, volume in self.record.kept if source == folder.path)
+            warn(
+                f"these files in {folder.path} are replaced or deleted, although they may have edits that the cluster "
+                f"has not received: {_format_paths(merge.overwritten)}; Docker volume {kept} has the old files"
+            )
         with self._fill(folder.name, folder.path):
-            merge = local.install(history, listing)
-        if edits := merge.edits:
-            more = f" and {len(edits) - EDITS_SHOWN_MAX} more" if len(edits) > EDITS_SHOWN_MAX else ""
-            names = ", ".join(repr(path)[1:-1] for path in edits[:EDITS_SHOWN_MAX])
-            report(f"note: these files in {folder.path} were not deployed, and stay unchanged: {names}{more}")
+            local.install(merge, listing)
+        if merge.edits:
+            edits = _format_paths(merge.edits)
+            report(f"note: these files in {folder.path} were not deployed, and stay unchanged: {edits}")
         for path in merge.skipped:
             export = f"cloudless volume export {self._deployment.namespace}/{folder.name} --file FILE"
             warn(
@@ -192,3 +198,8 @@ class Installation:
     def _build_anonymous_name(self, replica: Replica, path: str) -> str:
         """The name has the format of Docker's anonymous volumes, and is the same in a repeated command."""
         return hashlib.sha256(f"{self.record.id} {self._project.name} {replica.label} {path}".encode()).hexdigest()
+
+
+def _format_paths(paths: Sequence[str]) -> str:
+    more = f" and {len(paths) - PATHS_SHOWN_MAX} more" if len(paths) > PATHS_SHOWN_MAX else ""
+    return ", ".join(repr(path)[1:-1] for path in paths[:PATHS_SHOWN_MAX]) + more

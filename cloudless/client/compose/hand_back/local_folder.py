@@ -7,6 +7,7 @@ import shutil
 import sys
 import tarfile
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from cloudless.client.compose.deployment import Deployment
@@ -32,6 +33,7 @@ from cloudless.core.compose.hand_back.folder_merge import (
 from cloudless.core.volumes.folder_safeguards import list_ancestors
 from cloudless.core.volumes.folder_sync import parent_of
 from cloudless.errors import CloudlessError
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
 
 class LocalFolder:
@@ -44,42 +46,56 @@ class LocalFolder:
         self.path = Path(folder.path).resolve()
         self._directory = self.path.parent if folder.is_file else self.path
 
-    def install(self, history: FolderHistory, local: Listing) -> FolderMerge:
+    def plan(self, history: FolderHistory, local: Listing) -> FolderMerge:
         """`local` lists the current files, without those that an interrupted attempt has copied."""
-        merge = plan_merge(local, build_listing(self.read_archive()), history)
+        return plan_merge(local, build_listing(self.read_archive()), history)
+
+    def install(self, merge: FolderMerge, local: Listing) -> None:
         self._directory.mkdir(parents=True, exist_ok=True)
         opened = set() if self._folder.is_file else self._remove(merge.removals, local)
         docker_storage.write_entries(str(self._directory), self._select_writes(merge.writes, opened, local))
-        return merge
 
-    def read_history(self, deployment: Deployment) -> FolderHistory:
+    def read_history(self, deployment: Deployment, applied: ExportVolumeResponse.AppliedFolder | None) -> FolderHistory:
+        """The base of the merge is the version that the volume has applied, or else the one that was pushed last."""
         root = str(self.path)
         folders = deployment.full_conversion.prerequisites.folders
         others = (folder for name, folder in folders.items() if name in deployment.volumes)
         paths = (os.path.realpath(other.path) for other in others)
         nested = [os.path.relpath(path, root) for path in paths if path != root and is_within(path, root)]
         project = os.path.realpath(deployment.project.directory)
-        pushed, pushed_at_ms = self._read_pushed_version(deployment)
-        return FolderHistory(
-            pushed=pushed,
-            pushed_at_ms=pushed_at_ms,
+        history = FolderHistory(
+            pushed={},
+            pushed_at_ms=sys.maxsize,
             imported_at_ms=deployment.volumes[self._folder.name].created_at_ms,
             project=os.path.relpath(project, root) if is_within(project, root) else "",
             nested=nested,
         )
+        artifacts = list_artifacts(deployment.client, "folder", deployment.namespace)
+        if newest := next((artifact for artifact in artifacts if artifact.name == self._folder.name), None):
+            contents = self._read_version(deployment, newest.digest)
+            history = replace(history, pushed=contents or {}, pushed_at_ms=newest.pushed_at_ms)
+            if applied is not None and applied.digest == newest.digest:
+                return replace(history, is_applied=contents is not None)
+        if applied is None:
+            return replace(history, is_applied=False)
+        base = self._read_version(deployment, applied.digest) if applied.digest else {}
+        return replace(
+            history,
+            pushed=base or {},
+            pushed_at_ms=min(applied.since_ms, history.pushed_at_ms) if applied.digest else history.pushed_at_ms,
+            pending=history.pushed,
+            is_applied=base is not None,
+        )
 
-    def _read_pushed_version(self, deployment: Deployment) -> tuple[dict[str, str], int]:
-        for artifact in list_artifacts(deployment.client, "folder", deployment.namespace):
-            if artifact.name != self._folder.name:
-                continue
-            try:
-                index = read_index(deployment.client, deployment.namespace, artifact.digest)
-            except CloudlessError as error:
-                warn(f"cannot detect your edits in {self.path}, so the cluster's files replace them: {error.message}")
-                index = ()
-            names = {Path(self._folder.path).name: self.path.name} if self._folder.is_file else {}
-            return {names.get(entry.path, entry.path): _describe_entry(entry) for entry in index}, artifact.pushed_at_ms
-        return {}, sys.maxsize
+    def _read_version(self, deployment: Deployment, digest: str) -> dict[str, str] | None:
+        """Return the content of each path in a folder version, or None if the version cannot be read."""
+        try:
+            index = read_index(deployment.client, deployment.namespace, digest)
+        except CloudlessError as error:
+            warn(f"cannot read a pushed version of {self.path}, which is needed to detect your edits: {error.message}")
+            return None
+        names = {Path(self._folder.path).name: self.path.name} if self._folder.is_file else {}
+        return {names.get(entry.path, entry.path): _describe_entry(entry) for entry in index}
 
     def read_archive(self) -> Iterator[TarEntry]:
         if self._folder.is_file:

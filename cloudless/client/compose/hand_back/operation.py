@@ -22,7 +22,6 @@ from cloudless.client.compose.local_docker import docker_storage
 from cloudless.client.compose.service_lifecycle import remove_workloads, stop_workloads
 from cloudless.client.compose.service_startup import start_services
 from cloudless.client.progress import report, warn
-from cloudless.core import feature_gates
 from cloudless.core.compose.hand_back.record import HandBackRecord, build_handed_back_error
 from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
@@ -35,11 +34,6 @@ _REPEAT = "run `cloudless compose down --hand-back` again"
 
 def hand_back_project(deployment: Deployment, options: DownOptions) -> list[tuple[str, str]]:
     """Return the kind and name of each copied volume and removed service."""
-    if not deployment.supports(feature_gates.HAND_BACK):
-        raise Conflict(
-            f"a hand-back requires feature level {feature_gates.HAND_BACK}",
-            hint="upgrade the cluster, and raise its feature level",
-        )
     earlier = find_hand_back(deployment)
     if earlier is not None and _has_unfinished_takeover(deployment, earlier):
         raise build_handed_back_error(deployment.namespace, earlier)

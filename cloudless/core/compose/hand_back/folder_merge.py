@@ -1,15 +1,15 @@
 """Plan the changes that give a local folder the contents of its volume.
 
 The folder becomes an exact copy, except for local edits that the cluster has not received. A file is a local edit if it
-differs from the pushed version while the volume's file does not. Mixing two versions would corrupt a database, so
-nothing counts as an edit in a directory that has a database, or a file that both sides have changed. A Git
-repository is likewise taken from one side as a whole.
+differs from the folder version that the volume has applied, while the volume's file does not. Mixing two versions would
+corrupt a database, so nothing counts as an edit in a directory that has a database, or a file that both sides have
+changed. A Git repository is likewise taken from one side as a whole.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from posixpath import basename
 
 from cloudless.core.volumes.database_detection import SERVER_MARKERS
@@ -39,7 +39,9 @@ Listing = Mapping[str, FileState]
 class FolderHistory:
     """What distinguishes local edits from outdated data.
 
-    `pushed`: the content of each path in the folder version that was pushed last.
+    `pushed`: the content of each path in the folder version that is the base of the merge.
+    `is_applied`: whether the volume is known to have applied that version.
+    `pending`: the contents of the version that was pushed last, if the volume has not applied it.
     `imported_at_ms`: when the volume was created. A takeover also copies the files that cannot be pushed.
     `project`: the project directory, if it is in the folder. Even files from before the push can then be edits.
     `nested`: the paths inside the folder that have their own volumes.
@@ -47,6 +49,8 @@ class FolderHistory:
 
     pushed: Mapping[str, str]
     pushed_at_ms: int
+    is_applied: bool = True
+    pending: Mapping[str, str] = field(default_factory=dict)
     imported_at_ms: int = 0
     project: str = ""
     nested: Collection[str] = ()
@@ -56,13 +60,15 @@ class FolderHistory:
 class FolderMerge:
     """`removals` are deleted with their contents before `writes` are copied. `edits` stay unchanged.
 
-    `skipped` has the project's own repository if a service has changed it.
+    `skipped` has the project's own repository if a service has changed it. `overwritten` has the replaced or
+    deleted files whose local content the volume may never have had.
     """
 
     removals: tuple[str, ...]
     writes: frozenset[str]
     edits: tuple[str, ...]
     skipped: tuple[str, ...]
+    overwritten: tuple[str, ...]
 
 
 def describe_link(target: str) -> str:
@@ -82,9 +88,26 @@ def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> Fold
     obsolete = {path for path in local if _is_obsolete(local[path], cluster.get(path))} - untouched - needed - {ROOT}
     writes = {path for path, state in cluster.items() if _needs_write(local.get(path), state, path in needed)}
     removals = sorted(path for path in obsolete if parent_of(path) not in obsolete)
+    writes -= untouched | edits
+    lost = (path for path in obsolete | writes if _get_content(local, path) not in (None, _get_content(cluster, path)))
     return FolderMerge(
-        tuple(removals), frozenset(writes - untouched - edits), tuple(sorted(edits)), tuple(sorted(own & changed))
+        removals=tuple(removals),
+        writes=frozenset(writes),
+        edits=tuple(sorted(edits)),
+        skipped=tuple(sorted(own & changed)),
+        overwritten=tuple(sorted(path for path in lost if _may_be_edited(path, local[path], history))),
     )
+
+
+def _may_be_edited(path: str, state: FileState, history: FolderHistory) -> bool:
+    """Return False only if the volume is known to have received the file's content, by a sync or a takeover."""
+    if state.content == DIRECTORY:
+        return False
+    if not history.is_applied:
+        return True
+    if path in history.pushed or path in history.pending:
+        return state.content != history.pushed.get(path)
+    return state.modified_at_ms >= history.imported_at_ms
 
 
 def _list_changed_in_cluster(local: Listing, cluster: Listing, history: FolderHistory) -> set[str]:
@@ -120,7 +143,8 @@ def _find_edits(local: Listing, cluster: Listing, history: FolderHistory, change
     for path, state in local.items():
         pushed, stored = history.pushed.get(path), _get_content(cluster, path)
         sent_at_ms = history.pushed_at_ms if pushed else max(history.pushed_at_ms, history.imported_at_ms)
-        is_recent = bool(history.project) or state.modified_at_ms >= sent_at_ms
+        is_pending = state.content == history.pending.get(path)
+        is_recent = bool(history.project) or is_pending or state.modified_at_ms >= sent_at_ms
         if state.content in (DIRECTORY, pushed, stored) or not is_recent:
             continue
         if stored != pushed:

@@ -1,27 +1,52 @@
 """Interrupted, repeated and concurrent hand-backs, and the takeovers that follow them."""
 
 # ruff: noqa: F811
+import hashlib
+import os
 from dataclasses import replace
 
 import pytest
 
 from cloudless.cli.compose import docker_takeover
 from cloudless.client.compose import up
-from cloudless.client.compose.hand_back import archives
+from cloudless.client.compose.hand_back import archives, local_folder
 from cloudless.client.compose.hand_back.resumption import list_changed_volumes, record_sources
 from cloudless.client.compose.local_docker.docker_project import Container
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.project_workloads import group_workloads
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, encode_record
-from cloudless.errors import Denied
+from cloudless.errors import Denied, NotFound
+from cloudless.rpc.v1.artifact_pb2 import Artifact
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.hand_back_fixtures import docker, record, store  # noqa: F401
+from tests.unit.cli.compose.hand_back_fixtures import build_archive, docker, record  # noqa: F401
 from tests.unit.cli.compose.projects import asked, service, write
 
 HAND_BACK = ("down", "--hand-back")
 TAKE_OVER = ("up", "-d", "--take-over")
+
+
+@pytest.fixture
+def store(cluster, monkeypatch):
+    """Return a function that gives a cluster volume a new directory with files, and optionally a folder version."""
+    contents = {}
+
+    def store_files(name, files, applied=None):
+        cluster.volumes.pop(("shop", name), None)
+        cluster.add_volume(name)
+        cluster.volumes["shop", name].state = "FREE"
+        contents[name] = build_archive(files), ExportVolumeResponse.Summary(folder=applied)
+
+    def export_volume(client, namespace, name, write):
+        archive, summary = contents[name]
+        write(archive)
+        return summary
+
+    monkeypatch.setattr(archives, "export_volume", export_volume)
+    return store_files
 
 
 @pytest.fixture(autouse=True)
@@ -139,6 +164,55 @@ def test_a_truncated_file_is_neither_deployed_nor_mistaken_for_an_edit(compose, 
     compose(*HAND_BACK)
     assert docker.read(folder / "files") == {"page": "cluster"}
     assert docker.list_kept() == [{}]
+
+
+OLD = {"app.py": "1"}
+NEW = {"app.py": "2", "new.py": "2"}
+
+
+@pytest.fixture
+def unapplied(compose, docker, folder, monkeypatch):
+    """The local folder has the version that was pushed last. Return the name of its volume."""
+    write({"web": {"image": "x", "volumes": ["./files:/files"]}})
+    docker.fill(folder / "files", NEW)
+    for path in (folder / "files").iterdir():
+        os.utime(path, (1, 1))
+    name = compose("convert").partition("claim: ")[2].split()[0]
+
+    def read_index(client, namespace, digest):
+        if (files := {"old": OLD, "new": NEW}.get(digest)) is None:
+            raise NotFound("no such version")
+        hashes = {path: hashlib.sha256(text.encode()).hexdigest() for path, text in files.items()}
+        return tuple(Entry(path=path, kind=EntryKind.FILE, sha256=sha256) for path, sha256 in hashes.items())
+
+    newest = Artifact(name=name, digest="new", pushed_at_ms=5000)
+    monkeypatch.setattr(local_folder, "list_artifacts", lambda *_: [newest])
+    monkeypatch.setattr(local_folder, "read_index", read_index)
+    return name
+
+
+@pytest.mark.parametrize(("files", "digest"), [(OLD, "old"), ({}, "")])
+def test_files_that_were_pushed_but_never_reached_the_volume_stay(
+    compose, docker, store, folder, unapplied, files, digest
+):
+    store(unapplied, files, {"digest": digest, "since_ms": 3000})
+    assert "stay unchanged: app.py, new.py" in compose(*HAND_BACK)
+    assert docker.read(folder / "files") == NEW
+
+
+def test_a_service_may_change_the_version_that_the_volume_has_applied(compose, docker, store, folder, unapplied):
+    store(unapplied, OLD, {"digest": "new", "since_ms": 6000})
+    assert "replaced or deleted" not in compose(*HAND_BACK)
+    assert docker.read(folder / "files") == OLD
+
+
+@pytest.mark.parametrize("applied", [None, {"digest": "deleted"}, {"digest": "old"}])
+def test_files_that_the_volume_may_not_have_received_are_never_replaced_silently(
+    compose, docker, store, unapplied, applied
+):
+    store(unapplied, {"app.py": "changed by a service"}, applied)
+    assert "has not received: app.py, new.py" in compose(*HAND_BACK)
+    assert docker.list_kept() == [NEW]
 
 
 def test_the_record_remains_until_the_takeover_is_final(compose, record, handed_back, monkeypatch):
