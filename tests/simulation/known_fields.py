@@ -22,7 +22,7 @@ class KnownFields(Checker):
     """No record is of a kind, and has anything but the default in a field, that came after the feature level."""
 
     def on_Stored(self, stored: Stored) -> None:
-        level = self.world.surroundings.feature_level or "0.1"
+        level = self.world.surroundings.feature_level
         if level == level_of(__version__):
             return
         known = read_known(level)

@@ -37,14 +37,11 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import NodeCondition, NodeInfo, Port, Resources
 from cloudless.core.tasks.network_drives import MOUNT
 from cloudless.core.tasks.node_features import (
-    FIELDS_OF_0_3,
-    FIELDS_OF_0_4,
+    FIELD_FEATURES,
     KEEP_VOLUMES,
     MOUNTS,
     MOVE_VOLUMES,
     SECRETS,
-    SERVICE_MAP,
-    field_feature_of,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import StartRequest
@@ -61,14 +58,11 @@ from tests.harness.sim.users import NETWORK_DRIVE
 from tests.harness.sim.volumes import SimVolumes
 
 ABILITIES = {
-    FIELDS_OF_0_3: "",
-    FIELDS_OF_0_4: "",
-    field_feature_of("0.9"): "",
+    **dict.fromkeys(FIELD_FEATURES, ""),
     KEEP_VOLUMES: "",
     MOVE_VOLUMES: "",
     MOUNTS: "",
     SECRETS: "",
-    SERVICE_MAP: "",
     f"{MOUNT}{NETWORK_DRIVE}": "",
 }
 DISK_MAX_S = 0.004

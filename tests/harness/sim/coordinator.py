@@ -193,7 +193,7 @@ class CoordinatorLife:
             ReliabilityController(replica, clock),
             *((self.care.autopilot,) if self.care else ()),
             *((VolumeMover(replica, self.transfers, clock),) if world.moving else ()),
-            *((RunScheduleController(replica, clock, CLOCK_CHECK_PERIOD_S),) if world.feature_level == "0.9" else ()),
+            *((RunScheduleController(replica, clock, CLOCK_CHECK_PERIOD_S),) if world.has_schedules else ()),
             recorder,
             AddressController(replica, clock, recorder.record),
         )

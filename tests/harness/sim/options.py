@@ -175,7 +175,7 @@ class Options:
 
     @property
     def networked(self) -> bool:
-        """Whether there are ports and a service map: in every fourth run, and where volumes move."""
+        """Whether workloads have ports: in every fourth run, and where volumes move."""
         return self.moving if self.volumes else self.seed % 4 == 3 and not (self.schedules or self.standbys)
 
 

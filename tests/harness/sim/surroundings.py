@@ -56,3 +56,4 @@ class Surroundings:
     on_removed: Callable[[CoordinatorParts], None]
     find_agent: Callable[[str], Agent | None]
     moving: bool = False
+    has_schedules: bool = False

@@ -37,6 +37,7 @@ from tests.harness.sim.surroundings import Surroundings
 from tests.harness.sim.trace import Trace
 from tests.harness.sim.trust import Trust
 from tests.harness.sim.users import REPLICAS_MAX, Users
+from tests.integration.earlier_release import COMMITS
 
 USERS = "users"
 HEARTBEAT_PERIOD_S = 1.0
@@ -85,6 +86,7 @@ class World:
             lease_ttl_s=options.lease_ttl_s,
             feature_level=_choose_feature_level(options),
             moving=options.moving,
+            has_schedules=options.schedules,
             find_agent=lambda node_id: self.agents.get(node_id),
             address_of=self.address_of,
             build_seeds=lambda: (
@@ -362,9 +364,9 @@ class World:
 
 
 def _choose_feature_level(options: Options) -> str:
-    if options.standbys:
-        return level_of(__version__)
-    return "0.9" if options.schedules else "0.3" if options.networked else "0.2" if options.volumes else ""
+    """Every third run has the level of the latest release, as a cluster has until its upgrade is finished."""
+    is_upgrading = options.seed % 3 == 0 and not options.standbys
+    return level_of(list(COMMITS)[-1] if is_upgrading else __version__)
 
 
 def _forget_what_was_seen(message: Any) -> Any:

@@ -20,7 +20,7 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import NodeCondition, NodeInfo, TaskDesired, TaskState
 from cloudless.core.model.node_condition import POOL_BROKEN, SHUTTING_DOWN
 from cloudless.core.tasks.fence_lease import FenceDeadline
-from cloudless.core.tasks.node_features import FIELD_RELEASES, PROTECT_VOLUMES, SERVICE_MAP, field_feature_of
+from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.tasks.state_machine_types import Probed, ProbePurpose
 from cloudless.ports import StartRequest
 from tests.harness.sim.agent import ABILITIES, AgentLife, Host, SimExecutor
@@ -112,8 +112,7 @@ class PooledVolumes(SimVolumes):
 class StandbyAgent(AgentLife):
     """One run of an agent process that supports protected volumes."""
 
-    features = ABILITIES | dict.fromkeys((PROTECT_VOLUMES, *map(field_feature_of, FIELD_RELEASES)), "")
-    features[SERVICE_MAP] = "the service map would only slow down the run"
+    features = ABILITIES | {PROTECT_VOLUMES: ""}
     reports_incarnation = True
 
     def __init__(self, host: Host, life: int, world: Surroundings, seed: str, *, pool: Pool, runtime: Runtime) -> None:
