@@ -121,7 +121,7 @@ def flush_chains(names: Iterable[str]) -> None:
     """Remove all rules from the given nftables chains. The chain that stores the table's checksum is flushed too.
     Without the checksum, the next agent rewrites the whole table.
     """
-    # `add` prevents an error if the table was written by an earlier release that did not have the chain.
+    # `add` prevents an error if the installed table lacks the chain.
     commands = (f"{verb} chain inet {NAME} {name}\n" for name in (*names, STAMP_CHAIN) for verb in ("add", "flush"))
     run_program("nft", "-f", "-", stdin_text="".join(commands))
 

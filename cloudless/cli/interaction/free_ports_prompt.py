@@ -24,7 +24,7 @@ The coordinators of cluster {cluster} will move to other ports:
   - With ufw, run this on each coordinator:
       ufw allow 7380/tcp && ufw allow proto tcp from YOUR_PRIVATE_NETWORK to any port 7383
   - An existing firewall rule for an old port will expose the workload that publishes this port.
-  - Scrapers, HTTP clients, load balancers, tunnels and CLIs older than 0.7 need the new addresses.
+  - Scrapers, HTTP clients, load balancers and tunnels need the new addresses.
   - Without TLS, all clients need them too, or their requests go to the workload that publishes 8080.
   - You cannot move the coordinators back to the old ports.
   - The coordinators restart one at a time. Tasks keep running.{pause}

@@ -11,7 +11,6 @@ from cloudless.coordinator.agents.service_map.agent_updates import MapFeed
 from cloudless.core.cluster.heartbeat_period import periods_between_heartbeats
 from cloudless.core.model import NodeInfo
 from cloudless.core.model.storage.standby_download import StandbyDownload
-from cloudless.core.tasks.node_features import SERVICE_MAP
 from cloudless.rpc.v1 import agent_pb2 as pb
 
 
@@ -41,7 +40,6 @@ class AgentSession:
         self.downloads_due = True
         self.logins_due = False
         self.sent_logins: dict[tuple[str, str], str] | None = None
-        self.follows_map = SERVICE_MAP in info.capabilities
         self.feed: MapFeed | None = None
         self.shed_reason = ""
         self.connect_error: str | None = None

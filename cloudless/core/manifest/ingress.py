@@ -115,7 +115,7 @@ def _parse_cookie_name(value: object) -> str:
 
 
 def read_hold_timeout(item: Fields, name: str) -> float | None:
-    """The default is stored as None, so that it requires no feature level."""
+    """The default is stored as None, so that stating it does not change the route."""
     timeout_s = HOLD_TIMEOUT.read(item, name, HOLD_TIMEOUT_S)
     return None if timeout_s == HOLD_TIMEOUT_S else timeout_s
 
@@ -135,7 +135,7 @@ def read_request_log(item: Fields, name: str) -> RequestLogMode | None:
 
 
 def parse_request_log(value: object) -> RequestLogMode | None:
-    """The default is stored as None, so that it requires no feature level."""
+    """The default is stored as None, so that stating it does not change the route."""
     if (text := str(value).lower()) not in _REQUEST_LOG_MODES:
         raise ValueError("must be true, false, or `addresses` to also log the address of each client")
     return _REQUEST_LOG_MODES[text]

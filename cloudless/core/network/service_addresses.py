@@ -14,12 +14,11 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, NamedTuple
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import ServiceAddress
 from cloudless.core.network.settings import network_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.tasks.discovered_ports import has_ports
-from cloudless.core.versions import has_reached
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
@@ -56,8 +55,7 @@ def plan_addresses(view: View, now_ms: int) -> AddressPlan:
     Each workload that needs an address and has none within the service range gets a new address.
     """
     pool = _pool_of(network_of(view).service_range)
-    has_level = view.cluster is not None and has_reached(view.cluster.feature_level, feature_gates.SERVICE_NETWORK)
-    if not pool or keys.NETWORK in view.quarantined or not has_level:
+    if not pool or keys.NETWORK in view.quarantined:
         return AddressPlan()
     records = _list_records(view)
     taken = {number: record for record in reversed(records) if (number := _number_of(record.address)) in pool}

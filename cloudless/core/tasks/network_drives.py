@@ -109,7 +109,7 @@ def find_flags(volume: Volume) -> tuple[str, ...]:
 def list_features(spec: WorkloadSpec | TaskSpec) -> tuple[str, ...]:
     """Return the node features that are required to mount a workload's network drives."""
     mounts = {MOUNT + volume.network_drive for volume in spec.volumes if volume.network_drive}
-    # An existing Docker volume may use any driver. Older agents advertise no drivers at all.
+    # An existing Docker volume may use any driver.
     drivers = {DRIVER + (volume.driver or LOCAL) for volume in spec.volumes if volume.driver or volume.volume_name}
     return tuple(sorted(mounts | drivers))
 

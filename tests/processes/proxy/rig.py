@@ -24,7 +24,6 @@ from cloudless.adapters.name_server.process import NameServerProcess
 from cloudless.agent.network.internal_dns.server import NameServer
 from cloudless.agent.network.proxy.proxy import Proxy
 from cloudless.core.model import NodeNetwork, Route
-from cloudless.core.network.private_routes import lock_for_old_agents
 from cloudless.core.network.service_map import (
     MappedNode,
     MappedPort,
@@ -63,7 +62,7 @@ def service(name, ports, *routes):
         name=name,
         ports=(MappedPort(name="http", numbers=(80,)),),
         tasks=tasks,
-        routes=tuple(map(lock_for_old_agents, routes)),
+        routes=routes,
     )
 
 

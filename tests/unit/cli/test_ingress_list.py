@@ -51,7 +51,7 @@ def test_the_table_states_its_period_and_names_a_missing_proxy(coordinator):
     assert "the last 5 minutes, or the last hour for a quiet route (*)" in result.stderr
 
 
-def test_an_older_coordinator_causes_no_note_and_no_figures(coordinator):
+def test_a_route_without_traffic_data_has_no_note_and_no_figures(coordinator):
     coordinator.answer(rpc_catalog.LIST_ROUTES, pb.ListRoutesResponse(routes=ROUTES[-1:]))
     assert run(coordinator, "ingress", "list").stderr == ""
     assert json.loads(run(coordinator, "ingress", "list", "-o", "json").stdout)[0]["traffic"] is None

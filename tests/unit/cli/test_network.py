@@ -7,8 +7,8 @@ import pytest
 
 from cloudless.client.operations.network import route_probe
 from cloudless.client.transport import rpc_catalog
-from cloudless.rpc.v1 import cluster_pb2, workload_pb2
 from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
@@ -101,14 +101,9 @@ def test_network_set_sends_only_what_was_given(coordinator):
     assert run(coordinator, "network", "set").exit_code == 2
 
 
-def test_load_balancers_are_not_sent_to_a_cluster_that_might_ignore_them(coordinator):
+def test_load_balancer_ranges_are_set_and_cleared(coordinator):
     arguments = ("network", "set", "--trusted-proxies", "10.0.0.1,10.1.0.0/24", "--proxy-protocol-from", "")
     coordinator.answer(rpc_catalog.SET_NETWORK, pb.SetNetworkResponse(settings={"trusted_proxies": ["10.0.0.1"]}))
-    coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(feature_level="0.6"))
-    assert "cloudless cluster upgrade --finish" in run(coordinator, *arguments).stderr
-    assert not any(isinstance(request, pb.SetNetworkRequest) for request in coordinator.requests)
-
-    coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(feature_level="0.7"))
     assert "10.0.0.1" in run(coordinator, *arguments).stdout
     request = coordinator.requests[-1]
     assert (list(request.trusted_proxies), request.clear_proxy_protocol_from) == (["10.0.0.1", "10.1.0.0/24"], True)

@@ -18,7 +18,6 @@ from cloudless.agent.network.service_faults.task_watcher import TaskWatcher
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.agent.tasks.executor_request_builder import get_probe_address
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
 from cloudless.core.model.network.service_fault import (
     NO_READY_TASK,
@@ -27,7 +26,6 @@ from cloudless.core.model.network.service_fault import (
     SERVICE_FAULTS_MAX,
     ServiceFault,
 )
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 from cloudless.settings import AgentSettings
 
@@ -45,7 +43,6 @@ class ServiceFaultMonitor:
         clock: Clock,
         on_changed: Callable[[], None],
     ) -> None:
-        self.feature_level = ""
         self._data_dir = settings.data_dir
         self.routes = RouteWatcher(clock, partial(list_busy_addresses, ProxyDirectory(self._data_dir / DIRECTORY_NAME)))
         self._tasks = TaskWatcher(get_probe_address(settings), clock)
@@ -75,7 +72,7 @@ class ServiceFaultMonitor:
 
     async def _update(self) -> None:
         network, runner = self._network, self._runner
-        if not network.local_map.revision or not has_reached(self.feature_level, feature_gates.SERVICE_FAULTS):
+        if not network.local_map.revision:
             return
         services = network.local_map.assembly.build(network.local_map.revision)
         routes = network.list_routes()

@@ -11,7 +11,7 @@ from cloudless.client.transport.rpc_catalog import GET_MAINTENANCE, SET_MAINTENA
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.maintenance_targets import describe_target, format_off_command
-from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec, MethodNotAllowed
+from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.network_pb2 import (
     GetMaintenanceRequest,
@@ -47,7 +47,7 @@ def start_maintenance(
         request.MergeFrom(SetMaintenanceRequest(enabled=True, message=message, allow_from=allow_from))
     except UnicodeError as error:
         raise InvalidSpec([FieldViolation("", "the message and the addresses must be valid UTF-8")]) from error
-    switched = _switch(client, request)
+    switched = client.call(SET_MAINTENANCE, request)
     _warn_about_dropped_addresses(earlier, switched.sites, workload)
     response = _wait_for_proxies(client, request, switched.header.revision, timeout_s)
     site = next((site for site in response.sites if site.settings.workload in ("", workload)), None)
@@ -66,7 +66,7 @@ def end_maintenance(
 ) -> None:
     """Raises WaitTimeout with the proxies that are still pending."""
     request = _build_request(namespace, workload, request_id)
-    revision = _switch(client, request).header.revision
+    revision = client.call(SET_MAINTENANCE, request).header.revision
     response = _wait_for_proxies(client, request, revision, timeout_s)
     if any(not workload or site.settings.workload in ("", workload) for site in response.sites):
         raise Conflict(
@@ -90,7 +90,7 @@ def warn_about_maintenance(client: Client, namespace: str) -> None:
 def _list_sites(client: Client, namespace: str) -> Sequence[MaintenanceSite]:
     try:
         return list(client.call(GET_MAINTENANCE, GetMaintenanceRequest(namespace=namespace)).sites)
-    except CloudlessError:  # The coordinators may be older, and the result is needed only for warnings.
+    except CloudlessError:  # The result is needed only for warnings.
         return ()
 
 
@@ -117,16 +117,6 @@ def _contains(outer: str, inner: str) -> bool:
 
 def _build_request(namespace: str, workload: str, request_id: str) -> SetMaintenanceRequest:
     return SetMaintenanceRequest(options=WriteOptions(request_id=request_id), namespace=namespace, workload=workload)
-
-
-def _switch(client: Client, request: SetMaintenanceRequest) -> MaintenanceResponse:
-    try:
-        return client.call(SET_MAINTENANCE, request)
-    except MethodNotAllowed as error:
-        raise Conflict(
-            "cannot switch the maintenance page, because the cluster is older than version 0.14",
-            hint="run `cloudless upgrade`",
-        ) from error
 
 
 def _wait_for_proxies(

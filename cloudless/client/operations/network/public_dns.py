@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from typing import Any
 
 from cloudless.client.operations.polling import wait_for
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import ADOPT_DNS_NAME, DELETE_DNS_ZONE, LIST_DNS_ZONES, SET_DNS_ZONE
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.network.public_dns.zone_catalog import PROVIDERS, parse_name
-from cloudless.errors import MethodNotAllowed, UserError, WaitTimeout
+from cloudless.errors import UserError, WaitTimeout
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
@@ -39,23 +38,19 @@ def merge_settings(stored: DnsZoneSettings, changes: Mapping[str, Any]) -> DnsZo
 
 def set_zone(client: Client, name: str, settings: DnsZoneSettings, secret: str) -> None:
     request = pb.SetDnsZoneRequest(name=name, settings=settings, secret=secret)
-    with _require_support():
-        client.call(SET_DNS_ZONE, request, timeout_s=max(client.timeout_s, PROVIDER_TIMEOUT_S))
+    client.call(SET_DNS_ZONE, request, timeout_s=max(client.timeout_s, PROVIDER_TIMEOUT_S))
 
 
 def adopt_name(client: Client, host: str) -> None:
-    with _require_support():
-        client.call(ADOPT_DNS_NAME, pb.AdoptDnsNameRequest(host=host))
+    client.call(ADOPT_DNS_NAME, pb.AdoptDnsNameRequest(host=host))
 
 
 def delete_zone(client: Client, name: str) -> None:
-    with _require_support():
-        client.call(DELETE_DNS_ZONE, pb.DeleteDnsZoneRequest(name=name))
+    client.call(DELETE_DNS_ZONE, pb.DeleteDnsZoneRequest(name=name))
 
 
 def list_zones(client: Client, *, read: ReadOptions | None = None) -> list[pb.DnsZoneInfo]:
-    with _require_support():
-        return list(client.call(LIST_DNS_ZONES, pb.ListDnsZonesRequest(read=read)).zones)
+    return list(client.call(LIST_DNS_ZONES, pb.ListDnsZonesRequest(read=read)).zones)
 
 
 def find_zone(client: Client, name: str) -> pb.DnsZoneInfo | None:
@@ -106,14 +101,9 @@ def wait_withdrawn(client: Client, node_id: str, timeout_s: float) -> None:
         }
         return not pending, None, pending
 
-    with suppress(MethodNotAllowed):
-        cached_s = max((zone.settings.ttl_s + zone.settings.propagation_s for zone in list_zones(client)), default=0)
-        wait_for(poll, timeout_s + cached_s, f"withdrawn from DNS: node {node_id}")
+    cached_s = max((zone.settings.ttl_s + zone.settings.propagation_s for zone in list_zones(client)), default=0)
+    wait_for(poll, timeout_s + cached_s, f"withdrawn from DNS: node {node_id}")
 
 
 def _find_error(zone: pb.DnsZoneInfo) -> str:
     return zone.error or next((name.message for name in zone.names if name.state == "FAILING"), "")
-
-
-def _require_support() -> AbstractContextManager[None]:
-    return require_version("0.12", "manage DNS zones")

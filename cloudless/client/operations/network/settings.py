@@ -5,12 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cloudless.client.transport.rpc_catalog import GET_NETWORK, GET_STATUS, SET_NETWORK
+from cloudless.client.transport.rpc_catalog import GET_NETWORK, SET_NETWORK
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
-from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict
-from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.network_pb2 import GetNetworkRequest, GetNetworkResponse, SetNetworkRequest, SetNetworkResponse
 
@@ -44,10 +40,6 @@ def configure_network(
     client: Client, changes: NetworkChanges, *, readdress: bool = False, request_id: str = "", if_revision: int = 0
 ) -> SetNetworkResponse:
     """Change the network settings. `readdress` confirms that existing services may get new addresses."""
-    if changes.trusted_proxies or changes.proxy_protocol_from:
-        _require_level(client, "trusted proxies and the PROXY protocol require", feature_gates.LOAD_BALANCERS)
-    if changes.encryption == "on" or changes.rotate_keys:
-        _require_level(client, "encryption between nodes requires", feature_gates.NETWORK_ENCRYPTION)
     request = SetNetworkRequest(
         options=WriteOptions(request_id=request_id, if_revision=if_revision),
         service_range=changes.service_range,
@@ -67,12 +59,3 @@ def configure_network(
         readdress=readdress,
     )
     return client.call(SET_NETWORK, request)
-
-
-def _require_level(client: Client, subject: str, level: str) -> None:
-    """Check the feature level in the client, because an older coordinator would ignore the unknown settings."""
-    if not has_reached(client.call(GET_STATUS, GetStatusRequest()).feature_level, level):
-        raise Conflict(
-            f"{subject} feature level {level}",
-            hint="upgrade the cluster, and then run `cloudless cluster upgrade --finish`",
-        )

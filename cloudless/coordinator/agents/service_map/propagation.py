@@ -16,7 +16,6 @@ from collections.abc import Mapping
 
 from cloudless.coordinator.agents.service_map.agent_updates import MapFeed
 from cloudless.core.state import View
-from cloudless.core.tasks.node_features import SERVICE_MAP
 from cloudless.ports import Clock
 from cloudless.rpc.v1.peer_pb2 import PeerBeat, PeerBeatAck
 
@@ -107,7 +106,7 @@ class MapProgress:
         self._applied = {
             node.id: self._find_applied(node.id)
             for node in self._view.nodes.values()
-            if node.reachable and node.info is not None and SERVICE_MAP in node.info.capabilities
+            if node.reachable and node.info is not None
         }
         self.propagated_revision = min(self._applied.values(), default=self._view.revision)
         self._collect_busy_tasks()

@@ -1,9 +1,8 @@
 """Send service discovery data (the service map) to agents. Each agent receives the map from its primary coordinator
 only.
 
-The map is sent from feature level 0.3 on, and only to agents that support it. It precedes assignments, so that a task's
-service exists when the task starts. Assignments are delayed only for a limited time, because tasks must be started and
-stopped even if the map cannot be delivered.
+The map precedes assignments, so that a task's service exists when the task starts. Assignments are delayed only for a
+limited time, because tasks must be started and stopped even if the map cannot be delivered.
 """
 
 from __future__ import annotations
@@ -19,10 +18,7 @@ from cloudless.coordinator.agents.service_map.propagation import MapProgress
 from cloudless.coordinator.agents.service_map.proxy_secret_cache import SecretsSource
 from cloudless.coordinator.agents.service_map.serialized_entry_cache import MapSource
 from cloudless.coordinator.state.cluster_state_replica import Replica
-from cloudless.core import feature_gates
 from cloudless.core.state import Applied
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 from cloudless.rpc.v1.agent_pb2 import CoordinatorMessage
 from cloudless.rpc.v1.service_map_pb2 import HeldMap, MapStatus
@@ -63,9 +59,6 @@ class MapPublisher:
         await self._replica.loaded.wait()
         stop_listening = self._replica.listen(self._on_applied)
         try:
-            while not self._is_enabled():
-                self._stale.clear()
-                await self._stale.wait()
             self._source.start()
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._secrets.run(self._due.set), name="map-secrets")
@@ -88,7 +81,7 @@ class MapPublisher:
         session. This is needed after the session's role changes.
         """
         self.unsubscribe(session)
-        if session.primary and session.follows_map and not session.shed_reason:
+        if session.primary and not session.shed_reason:
             sources = (self._replica, self._source, self._secrets)
             session.feed = MapFeed(session.node_id, agent_map, self._clock.monotonic_s(), session.wake.set, sources)
             self._feeds[session.node_id] = session.feed
@@ -125,15 +118,12 @@ class MapPublisher:
         feed, now_s = session.feed, self._clock.monotonic_s()
         if feed is None:
             return False
-        if not feed.behind or not self._is_enabled():
+        if not feed.behind:
             feed.blocked_since_s = None
             return False
         feed.blocked_since_s = feed.blocked_since_s or now_s
         self._blocked_feeds[feed.node_id] = feed
         return now_s - feed.blocked_since_s < (ASSIGNMENT_DELAY_MAX_S if feed.has_map else FIRST_ASSIGNMENT_DELAY_MAX_S)
-
-    def _is_enabled(self) -> bool:
-        return has_reached(feature_level_of(self._replica.machine), feature_gates.SERVICE_NETWORK)
 
     def _on_applied(self, applied: Applied) -> None:
         self._source.on_applied(applied)

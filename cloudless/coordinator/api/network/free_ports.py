@@ -16,7 +16,7 @@ from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.cluster.peers.one_shot_rpc import call_once
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.membership.membership_queries import joins_of
 from cloudless.core.cluster.membership.port_move import list_blockers
 from cloudless.core.cluster.seeds.common_ports import is_local, port_of
@@ -24,7 +24,6 @@ from cloudless.core.model import ClaimsMark, ClusterRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import revision_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentPortServiceStub
@@ -156,11 +155,6 @@ def _get_cluster(view: View) -> ClusterRecord:
 
 
 def _require_movable(view: View) -> None:
-    if not has_reached(_get_cluster(view).feature_level, feature_gates.FREE_PORTS):
-        raise Conflict(
-            f"freeing the common ports requires feature level {feature_gates.FREE_PORTS}",
-            hint="upgrade all hosts, then run `cloudless cluster upgrade --finish`",
-        )
     if any(is_local(record.api_address) for record in view.coordinators.values()):
         raise Conflict(
             "cannot free the common ports of coordinators that advertise a loopback address",

@@ -26,7 +26,6 @@ from cloudless.core.network.external_access.node_network_status import NetworkNo
 from cloudless.core.network.external_access.route_checks import (
     Check,
     Verdict,
-    check_agent_versions,
     check_certificate,
     check_firewalls,
     check_maintenance,
@@ -104,7 +103,6 @@ class IngressHandlers:
         checks = [
             *check_managed_name(view, routes[0]),
             *check_proxies(nodes),
-            *check_agent_versions(nodes, [host_path.route for host_path in routes]),
             *check_firewalls(nodes, serving),
             *([check_certificate(certificate, now_ms)] if certificate else []),
             *check_maintenance(view, routes),

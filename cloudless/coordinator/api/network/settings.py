@@ -15,7 +15,7 @@ from cloudless.core.network.encryption.switching import plan_request
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
 from cloudless.core.network.settings_validation import check_network, count_services
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, require_level, revision_of
+from cloudless.core.state.cluster_view import View, feature_level_of, revision_of
 from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
@@ -44,9 +44,6 @@ class NetworkSettingsHandlers:
         )
 
     def _decide(self, view: View, request: pb.SetNetworkRequest) -> WriteDecision:
-        require_level(view, "network settings", feature_gates.SERVICE_NETWORK)
-        if request.trusted_proxies or request.proxy_protocol_from:
-            require_level(view, "trusted proxies and the PROXY protocol", feature_gates.LOAD_BALANCERS)
         existing, revision, updates = network_of(view), revision_of(view, keys.NETWORK), _parse_updates(request)
         check_revision(revision, request.options, "the network configuration")
         if request.encryption or request.rotate_keys:

@@ -7,7 +7,6 @@ from __future__ import annotations
 from functools import cached_property
 
 from cloudless.coordinator.identity.caller import allowed_namespaces
-from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
 from cloudless.core.network.external_access.network_warnings import list_faults
@@ -15,9 +14,8 @@ from cloudless.core.network.external_access.node_network_status import NetworkNo
 from cloudless.core.network.external_access.workload_addresses import list_entries
 from cloudless.core.network.maintenance.lookup import find_switch
 from cloudless.core.network.service_addresses import find_address
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.discovered_ports import has_ports
-from cloudless.core.versions import has_reached
 from cloudless.rpc.v1 import network_pb2 as pb
 
 
@@ -37,8 +35,6 @@ class ExposureBuilder:
     def find(self, record: WorkloadRecord | None) -> pb.Exposure | None:
         """Return the workload's Exposure message, or None if the workload accepts no connections."""
         if record is None or record.deleted_at_ms or not (has_ports(record.spec) or record.spec.service.routes):
-            return None
-        if not has_reached(feature_level_of(self._view), feature_gates.SERVICE_NETWORK):
             return None
         routed = bool(record.spec.service.routes)
         entries = [pb.ExposureEntry(**entry._asdict()) for entry in list_entries(record, self._nodes, self._domain)]

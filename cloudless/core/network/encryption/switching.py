@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, port_of
 from cloudless.core.model import Port, PortProtocol
 from cloudless.core.model.network.encryption import OFF, ON, TESTING, NetworkEncryption
@@ -13,7 +12,7 @@ from cloudless.core.network.encryption.tunnel_plan import list_coordinator_ports
 from cloudless.core.network.encryption.tunnel_status import get_tunnel, join_reasons, list_failures, list_unconfirmed
 from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.core.network.settings import encryption_of
-from cloudless.core.state.cluster_view import View, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.field_reader import quote
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
@@ -32,7 +31,6 @@ def plan_request(view: View, state: str, *, rotate_keys: bool) -> NetworkEncrypt
         return replace(setting, state=OFF, error="")
     if setting.state != OFF:
         return setting
-    require_level(view, "encryption between nodes", feature_gates.NETWORK_ENCRYPTION)
     _require_online(view, "turn encryption on")
     return replace(setting, state=TESTING, error="", coordinator_ports=_map_coordinator_ports(view))
 

@@ -26,7 +26,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
 from cloudless.core.model import ClaimsMark, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.console.publication import list_reserved_hosts
@@ -40,10 +40,9 @@ from cloudless.core.network.external_access.reserved_ports import PROXY_PORTS, m
 from cloudless.core.orchestration.revisions import find_revision, is_rollout_complete
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged, workload_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged, workload_unchanged
 from cloudless.core.text.urls import ANY_HOST, wildcard_of
 from cloudless.core.validation_errors import ValidationErrors
-from cloudless.core.versions import has_reached
 
 REPORTED_CONFLICTS_MAX = 100
 
@@ -104,13 +103,12 @@ def guard_claims(view: View, change: Change, workloads: Changes, may_see: Callab
 def _guard_claims(
     view: View, change: Change, workloads: Changes, may_see: Callable[[str], bool], errors: ValidationErrors
 ) -> Change:
-    has_claims = has_reached(feature_level_of(view), feature_gates.SERVICE_NETWORK)
-    new = list(_list_new(workloads)) if has_claims else []
+    new = list(_list_new(workloads))
     moves_ports = changes_host_ports(workloads)
     if moves_ports or any(claim.field is Field.ROUTE for claim, _ in new):
         for conflict in list_host_port_conflicts(view, workloads, lambda holder: _describe_holder(holder, may_see)):
             errors.add(conflict)
-    if not new and not (has_claims and moves_ports):
+    if not new and not moves_ports:
         return change
     marker_unchanged = record_unchanged(view, keys.CLAIMS)
     # Most workloads claim only their names. They do not write the claims marker, so they do not conflict with each

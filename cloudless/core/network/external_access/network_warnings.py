@@ -20,7 +20,6 @@ from cloudless.core.network.external_access.node_network_status import (
 from cloudless.core.network.external_access.route_bypasses import name_restriction
 from cloudless.core.network.external_access.route_checks import (
     Verdict,
-    check_agent_versions,
     check_firewalls,
     check_proxies,
 )
@@ -42,7 +41,6 @@ def list_faults(
     if spec.service.routes:
         problems += [
             *_list_proxy_problems(nodes),
-            *(_with_hint(check.text, check.hint) for check in check_agent_versions(nodes, spec.service.routes)),
             *_list_certificate_problems(spec, certificates),
             *_list_access_warnings(record),
         ]
@@ -129,8 +127,8 @@ def _list_access_warnings(record: WorkloadRecord) -> Iterator[str]:
             yield f"{path}: passwords are sent unencrypted over plain HTTP"
         if route.port and not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK):
             yield (
-                f"{path}: port {route.port} is also reachable without authentication; apply the manifest with "
-                "--new-defaults to make the port private"
+                f"{path}: port {route.port} is also reachable without authentication; deploy the workload again "
+                "to make the port private"
             )
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork
 from cloudless.core.network.external_access.firewall_report import (
     describe_cluster_access,
@@ -15,24 +14,20 @@ from cloudless.core.network.external_access.firewall_report import (
 )
 from cloudless.core.network.public_dns.node_addresses import list_public_addresses
 from cloudless.core.network.settings import is_proxy_node, network_of
-from cloudless.core.tasks.node_features import SERVICE_MAP, field_feature_of
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
 
 LISTED_NAMES_MAX = 3
-_TOO_OLD = f"the agent is older than {feature_gates.SERVICE_NETWORK}; upgrade it"
 _HIDDEN = "the details are hidden from users who are bound to namespaces; ask an administrator"
-_OLD_AGENT = NodeNetwork(plain=True, kernel_fault=_TOO_OLD, names_fault=_TOO_OLD, proxy_fault=_TOO_OLD)
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkNode:
     """A node and its reported network status.
 
-    `proxy` is true if the node is selected to run a proxy. `supports_load_balancers` is false if the agent is older
-    than `LOAD_BALANCERS`. `has_load_balancers` is true if the cluster has trusted proxies or uses the PROXY
-    protocol. `closed_ports` is the result of `map_service_commands`.
+    `proxy` is true if the node is selected to run a proxy. `has_load_balancers` is true if the cluster has trusted
+    proxies or uses the PROXY protocol. `closed_ports` is the result of `map_service_commands`.
     """
 
     id: str
@@ -40,10 +35,7 @@ class NetworkNode:
     reachable: bool
     proxy: bool
     network: NodeNetwork
-    supports_load_balancers: bool = True
     has_load_balancers: bool = False
-    supports_private_routes: bool = True
-    supports_route_gaps: bool = True
     public_addresses: Sequence[str] = ()
     closed_ports: Mapping[str, str] = field(default_factory=dict)
 
@@ -88,9 +80,8 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
     settings, nodes = network_of(view), []
     for name, node in sorted(view.nodes.items()):
         if info := node.info:
-            is_old = info.network is None and SERVICE_MAP not in info.capabilities
             reported = info.network or NodeNetwork()
-            network = _OLD_AGENT if is_old else redact_faults(reported) if restricted else reported
+            network = redact_faults(reported) if restricted else reported
             host = info.address.rpartition(":")[0].strip("[]")
             nodes.append(
                 NetworkNode(
@@ -99,9 +90,6 @@ def list_nodes(view: View, *, restricted: bool) -> list[NetworkNode]:
                     node.reachable,
                     is_proxy_node(node, settings),
                     network,
-                    supports_load_balancers=field_feature_of(feature_gates.LOAD_BALANCERS) in info.capabilities,
-                    supports_private_routes=field_feature_of(feature_gates.PRIVATE_ROUTES) in info.capabilities,
-                    supports_route_gaps=field_feature_of(feature_gates.ROUTE_GAPS) in info.capabilities,
                     public_addresses=tuple(list_public_addresses(node)),
                     has_load_balancers=bool(settings.trusted_proxies or settings.proxy_protocol_from),
                     closed_ports=map_service_commands(network),

@@ -6,8 +6,6 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core import feature_gates
-from cloudless.core.model import Route
 from cloudless.core.network.certificates.status import CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.core.network.external_access.node_network_status import (
@@ -90,28 +88,6 @@ def check_proxies(nodes: Sequence[NetworkNode]) -> Iterator[Check]:
         )
     if starting := [node.id for node in proxy_nodes if node.starts_proxy]:
         yield Check("start", verdict, f"the proxy is still starting on these nodes: {format_name_list(starting)}")
-
-
-def check_agent_versions(nodes: Sequence[NetworkNode], routes: Sequence[Route]) -> Iterator[Check]:
-    """Yield a warning if the agent of a proxy node is too old for the routes or for the load balancer settings."""
-    outdated = [node for node in nodes if node.proxy and not node.supports_load_balancers]
-    features = {
-        "sticky sessions": any(route.sticky for route in routes),
-        "routes for any host": any(ANY_HOST in route.hosts for route in routes),
-        "the load balancer settings": any(node.has_load_balancers for node in nodes),
-    }
-    if outdated and (ignored := [feature for feature, is_used in features.items() if is_used]):
-        names = format_name_list([node.id for node in outdated])
-        text = f"the proxy on {names} ignores {' and '.join(ignored)}"
-        yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {feature_gates.LOAD_BALANCERS} or later")
-    closed = [node.id for node in nodes if node.proxy and not node.supports_private_routes]
-    if closed and any(route.allow_from or route.forward_auth for route in routes):
-        text = f"the proxy on {format_name_list(closed)} cannot enforce `allowFrom` or `forwardAuth`, and returns 503"
-        yield Check("proxy", Verdict.PROBLEM, text, f"upgrade the agents to {feature_gates.PRIVATE_ROUTES} or later")
-    ignoring = [node.id for node in nodes if node.proxy and not node.supports_route_gaps]
-    if ignoring and any(route.hold_timeout_s or route.error_page for route in routes):
-        text = f"the proxy on {format_name_list(ignoring)} ignores `holdTimeout` and `errorPage`"
-        yield Check("proxy", Verdict.WARNING, text, f"upgrade the agents to {feature_gates.ROUTE_GAPS} or later")
 
 
 def check_managed_name(view: View, entry: HostPath) -> Iterator[Check]:

@@ -10,7 +10,7 @@ from cloudless.core.network.service_map import MappedMaintenance, MappedService
 
 
 def digest_pages(pages: Mapping[tuple[str, str], MappedMaintenance]) -> str:
-    """`pages` is keyed by namespace and workload. The digest of no pages is "", as older agents report it."""
+    """`pages` is keyed by namespace and workload. The digest of no pages is ""."""
     rows = [(ref, pages[ref].message, pages[ref].allow_from) for ref in sorted(pages)]
     return hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:16] if rows else ""
 

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_network
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.manifest.route_access import RANGES_MAX
 from cloudless.core.model import MaintenanceRecord, MaintenanceSwitch
 from cloudless.core.network.maintenance.lookup import list_covered, list_sites, list_switches
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged, require_level
+from cloudless.core.state.cluster_view import View, find_record, list_records, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.field_reader import quote
 from cloudless.core.text.maintenance_targets import describe_target, format_off_command
@@ -52,7 +52,6 @@ def _check_message(message: str) -> Iterator[str]:
 
 def plan_switch_on(view: View, namespace: str, switch: MaintenanceSwitch) -> Change | None:
     """A switch that is already on keeps its start time. A project's switch replaces those of its workloads."""
-    require_level(view, "maintenance pages", feature_gates.MAINTENANCE)
     _require_target(view, namespace, switch.workload)
     if not list_sites(view, namespace, switch.workload):
         raise Conflict(

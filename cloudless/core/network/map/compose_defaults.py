@@ -3,8 +3,8 @@
 As under Docker Compose, the service has the container names `PROJECT-SERVICE-N` and accepts connections before it is
 healthy. Both defaults follow from the workload's label and annotations, so they also follow a change of `replicas`.
 
-The service map lists running tasks that are not ready in a separate field, which older agents and the proxy ignore.
-nftables uses these tasks while a Compose service has no ready task.
+The service map lists running tasks that are not ready in a separate field, which the proxy ignores. nftables uses
+these tasks while a Compose service has no ready task.
 """
 
 from __future__ import annotations

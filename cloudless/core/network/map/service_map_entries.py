@@ -47,7 +47,7 @@ class MapEntry(Evolving):
     that the stop is planned and the task has a volume (see `planned_gaps`). A failover from a reachable node stops
     tasks in the same way, so their service has `is_failing_over`.
 
-    A running task that is not ready is stored in `unready_task` instead of `task`, so that older agents ignore it.
+    A running task that is not ready is stored in `unready_task` instead of `task`.
 
     If a service has `prefers_old_tasks`, a task receives no traffic while its slot has a ready task of another
     generation with an earlier `created_at_ms`.

@@ -8,14 +8,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cloudless.core import feature_gates
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import DnsZone
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.model.node_condition import DISK_FAILED, NAME_SERVER_DOWN, PROXY_DOWN, SHUTTING_DOWN
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import field_feature_of
 
 DETECTED_ADDRESS_LABEL = "cloudless.io/detected-address"
 """The value that the installer gave `PUBLIC_ADDRESS_LABEL`. If the two labels differ, a user has set the address."""
@@ -76,15 +74,14 @@ def list_healthy(view: View) -> list[Node]:
     serving = [node for node in staying if is_serving(view, node)]
     serving = [node for node in serving if not node.is_isolated] or serving
     serving = [node for node in serving if not any(c.kind == DISK_FAILED for c in node.conditions)] or serving
-    return list(filter(_serves_all_routes, serving)) or serving
+    return list(filter(_uses_standard_ports, serving)) or serving
 
 
-def _serves_all_routes(node: Node) -> bool:
-    """Visitors do not use other ports, and older agents reject the requests for private routes."""
+def _uses_standard_ports(node: Node) -> bool:
+    """Visitors do not use other ports."""
     if node.info is None or (network := node.info.network) is None:
         return False
-    is_current = field_feature_of(feature_gates.PRIVATE_ROUTES) in node.info.capabilities
-    return is_current and (network.http_port, network.https_port) == (80, 443)
+    return (network.http_port, network.https_port) == (80, 443)
 
 
 @dataclass(slots=True)

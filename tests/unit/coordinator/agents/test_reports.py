@@ -13,7 +13,6 @@ from cloudless.coordinator.agents.task_status_writer import RETRY_DELAY_S, Repor
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, TaskState
 from cloudless.core.model.task import CrashHistory
-from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.ports import Delete, Txn
 from tests.harness.faulty_store import ANSWER_LOST, REFUSED, REQUEST_LOST, Fault, always, script
 from tests.harness.virtual_time import eventually, virtually
@@ -118,21 +117,17 @@ async def test_a_task_removed_while_its_report_is_on_the_way_ends_the_report() -
 
 
 @virtually
-async def test_a_task_that_stopped_before_an_upgrade_adds_only_its_host_name() -> None:
+async def test_a_stopped_task_without_a_host_name_adds_only_its_host_name() -> None:
     async with reporting() as (cluster, writer, done):
-        for sequence, level, state, stored in ((1, "0.12", TaskState.STOPPED, ""), (2, "0.13", TaskState.FAILED, "a1")):
-            record = ClusterRecord(id="c", feature_level=level)
-            unchanged = Precondition(keys.CLUSTER, cluster.replica.machine.mod_revision(keys.CLUSTER))
-            await cluster.committer.commit(
-                Change(puts=(PutRecord(keys.CLUSTER, record),), preconditions=(unchanged,)), timeout_s=5
-            )
-            await cluster.replica.linearize(timeout_s=5)
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
+        await cluster.replica.linearize(timeout_s=5)
+        for sequence, state, hostname in ((1, TaskState.STOPPED, ""), (2, TaskState.FAILED, "a1")):
             done.clear()
-            writer.enqueue(replace(report("t1", sequence), state=state, hostname="a1"))
+            writer.enqueue(replace(report("t1", sequence), state=state, hostname=hostname))
             await eventually(lambda: done)
             await cluster.replica.linearize(timeout_s=5)
             observed = cluster.replica.machine.tasks["t1"].observed
-            assert (observed.state, observed.hostname) == (TaskState.STOPPED, stored)
+            assert (observed.state, observed.hostname) == (TaskState.STOPPED, hostname)
 
 
 @virtually
@@ -173,30 +168,14 @@ async def test_a_report_that_has_to_be_written_again_holds_up_none_that_came_wit
         assert sequence(cluster) == 5
 
 
-@pytest.mark.parametrize(("level", "stored"), [("0.1", (None, ())), ("0.2", (3, ())), ("0.3", (3, ("GPU-a",)))])
 @virtually
-async def test_what_is_new_in_a_report_is_stored_once_every_coordinator_knows_it(
-    level: str, stored: tuple[int | None, tuple[str, ...]]
-) -> None:
+async def test_retries_gpus_and_failure_details_are_stored() -> None:
     async with reporting() as (cluster, writer, done):
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
         await cluster.replica.linearize(timeout_s=5)
-        writer.enqueue(replace(report("t1", 1), retries=3, gpus=("GPU-a",)))
-        await eventually(lambda: ("t1", 1) in done)
-        seen = cluster.replica.machine.tasks["t1"].observed
-        assert seen is not None
-        assert (seen.retries, seen.gpus) == stored
-
-
-@pytest.mark.parametrize(("level", "stored"), [("0.11", ""), ("0.12", "nothing listens")])
-@virtually
-async def test_failure_details_are_stored_only_from_their_feature_level(level: str, stored: str) -> None:
-    async with reporting() as (cluster, writer, done):
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-        await cluster.replica.linearize(timeout_s=5)
-        crashes = {"crash_history": CrashHistory(count=1), "down_since_ms": 1}
-        writer.enqueue(replace(report("t1", 1), readiness_failure="nothing listens", **crashes))
+        failure = {"readiness_failure": "nothing listens", "crash_history": CrashHistory(count=1), "down_since_ms": 1}
+        writer.enqueue(replace(report("t1", 1), retries=3, gpus=("GPU-a",), **failure))
         await eventually(lambda: ("t1", 1) in done)
         observed = cluster.replica.machine.tasks["t1"].observed
-        assert observed.readiness_failure == stored
-        assert bool(observed.crash_history) == bool(observed.down_since_ms) == bool(stored)
+        assert (observed.retries, observed.gpus) == (3, ("GPU-a",))
+        assert {name: getattr(observed, name) for name in failure} == failure

@@ -9,7 +9,6 @@ from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.controllers.service_addresses import AddressController
 from cloudless.core import keys
 from cloudless.core.model import (
-    ClusterRecord,
     Desired,
     NetworkRecord,
     NodeSpec,
@@ -63,20 +62,6 @@ async def test_the_map_comes_before_assignments_and_then_only_what_has_changed()
         assert [len(update.entries) for update in node.updates] == [1]
         assert node.kernel.services.services[0] is before.services[0]
         assert node.kernel.services.nodes is before.nodes
-
-
-@virtually
-async def test_no_map_is_sent_before_the_feature_level_and_old_agents_are_neither_updated_nor_waited_for():
-    async with (
-        serving("0.2") as (cluster, sessions),
-        Node().following(sessions) as new,
-        Node("n2", capabilities=()).following(sessions) as old,
-    ):
-        assert new.network.describe() is None
-        revision = await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
-        assert await sessions.maps.progress.wait_applied(revision, 1)
-        assert new.kernel.task_ids == ["t1"]
-        assert not old.updates
 
 
 @pytest.mark.extended

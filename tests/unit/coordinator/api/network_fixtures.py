@@ -13,7 +13,7 @@ WORKING = NodeNetwork(http_port=80, https_port=443)
 
 async def add_node(made, number, network):
     name = f"n{number}"
-    info = build_node(name, address=f"10.0.0.{number}:8090", network=network, capabilities=())
+    info = build_node(name, address=f"10.0.0.{number}:8090", network=network)
     await made.cluster.put(keys.node_info(name), info)
     await made.cluster.put(keys.node_status(name), NodeStatus(reachability=Reachability.REACHABLE))
     await made.cluster.replica.linearize(timeout_s=1)

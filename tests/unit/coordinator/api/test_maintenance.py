@@ -58,8 +58,8 @@ class Shop:
 
 
 @asynccontextmanager
-async def open_shop(level="0.14"):
-    async with serving(level) as made:
+async def open_shop():
+    async with serving("0.14") as made:
         await add_node(made, 1, WORKING)
         await apply(made.workloads, site("web"), site("api"), write("db", "shop"), site("web", "blog"))
         yield Shop(made)
@@ -140,13 +140,6 @@ async def test_an_invalid_request_is_rejected(fields, error, text):
         with pytest.raises(error, match=text):
             await shop.switch(**fields)
         assert not shop.view.entries_of(MaintenanceRecord)
-
-
-@virtually
-async def test_the_switch_requires_its_feature_level():
-    async with open_shop("0.13") as shop:
-        with pytest.raises(Conflict, match=r"maintenance pages require feature level 0\.14"):
-            await shop.switch()
 
 
 @virtually

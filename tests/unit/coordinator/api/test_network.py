@@ -40,11 +40,8 @@ async def add_ready_task(made, task_id, node_id):
 
 @virtually
 async def test_settings_change_one_by_one_and_new_addresses_have_to_be_confirmed():
-    async with serving("0.2") as made:
+    async with serving("0.14") as made:
         change = setter(made)
-        with pytest.raises(Conflict, match="feature level"):
-            await change(acme_email="a@example.com")
-        await made.level("0.3")
         first = {"trusted_ranges": ["10.1.0.0/24", "fd00::1"], "acme_email": "a@example.com"}
         await change(options={"request_id": "first"}, **first)
         await change(clear_trusted_ranges=True)
@@ -76,7 +73,7 @@ async def test_settings_change_one_by_one_and_new_addresses_have_to_be_confirmed
 )
 @virtually
 async def test_a_bad_setting_is_refused_by_name(field, value, said):
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await add_node(made, 1, WORKING)
         with pytest.raises(InvalidSpec, match=f"{field}: .*{said}"):
             await setter(made)(**{field: value})
@@ -85,7 +82,7 @@ async def test_a_bad_setting_is_refused_by_name(field, value, said):
 @pytest.mark.parametrize("dry_run", [False, True])
 @virtually
 async def test_apply_reports_name_published_address_and_url(dry_run):
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await add_node(made, 1, WORKING)
         exposure = (await apply(made.workloads, EXPOSED, dry_run=dry_run)).exposure
         assert [one.address for one in exposure.entries] == ["web:80", "10.0.0.1:8000", "https://app.localhost"]
@@ -94,7 +91,7 @@ async def test_apply_reports_name_published_address_and_url(dry_run):
 
 @virtually
 async def test_apply_names_the_rule_for_its_own_blocked_port():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         for number in (1, 2):
             await add_node(made, number, NodeNetwork(firewall_cures=("ufw allow 5432/tcp", "ufw allow 8000/tcp")))
         assert (await apply(made.workloads, write("web", port={"publish": 8000}))).exposure.faults == [
@@ -107,12 +104,11 @@ async def test_apply_names_the_rule_for_its_own_blocked_port():
 
 @virtually
 async def test_apply_reports_missing_prerequisites_only_for_requested_features():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await add_node(made, 1, PLAIN)
-        await add_node(made, 2, None)
         exposure = (await apply(made.workloads, EXPOSED)).exposure
         assert [one.address for one in exposure.entries] == ["https://app.localhost:8443"]
-        for said in ("no port is published on n1: it is not root", "on n2: the agent is older", "8880/8443 on n1"):
+        for said in ("no port is published on n1: it is not root", "8880/8443 on n1"):
             assert said in "\n".join(exposure.faults)
         assert not (await apply(made.workloads, write("quiet", port={"hostPort": 7000}))).exposure.ListFields()
         assert (
@@ -124,8 +120,8 @@ async def test_apply_reports_missing_prerequisites_only_for_requested_features()
 @virtually
 async def test_plan_and_apply_say_that_new_defaults_close_ports():
     async with serving("0.2") as made:
-        assert not (await apply(made.workloads, write("web"))).HasField("exposure")
-        await made.level("0.3")
+        await apply(made.workloads, write("web"))
+        await made.level("0.14")
         (planned,) = (await made.workloads.PlanWorkload(PlanWorkloadRequest(manifest=write("web")), CONTEXT)).workloads
         assert (planned.kept_defaults[0].before, planned.kept_defaults[0].after) == ("anybody", "the cluster")
         assert (
@@ -136,7 +132,7 @@ async def test_plan_and_apply_say_that_new_defaults_close_ports():
 
 @virtually
 async def test_a_renamed_port_is_warned_of_only_where_old_tasks_cannot_serve_it():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await apply(made.workloads, EXPOSED)
         assert not (await apply(made.workloads, write("web", port={"name": "www", "publish": 8000}))).warnings
         two = write("web", ports=[{"name": "a", "publish": 8000}, {"name": "b"}])
@@ -147,7 +143,7 @@ async def test_a_renamed_port_is_warned_of_only_where_old_tasks_cannot_serve_it(
 
 @virtually
 async def test_the_faults_of_a_workload_and_a_route_name_other_namespaces_only_to_unrestricted_users():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         faults = {"proxy_fault": "rejected payroll.test", "names_fault": "task payroll-a1"}
         await add_node(made, 1, NodeNetwork(http_port=80, port_faults={"8000/tcp": "task payroll-b2"}, **faults))
         namespace = BOUND.namespaces[0]
@@ -169,7 +165,7 @@ async def test_the_faults_of_a_workload_and_a_route_name_other_namespaces_only_t
 
 @virtually
 async def test_a_url_is_explained_by_the_route_that_it_takes():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         calls = IngressHandlers(build_access(made.cluster), try_port=None, collect_routes=None)
 
         async def explain(url):
@@ -200,7 +196,7 @@ async def test_a_url_is_explained_by_the_route_that_it_takes():
     [
         (PortTrial("t2", "nothing listens", "listen"), ["problem"]),
         (PortTrial("t2"), ["warning", "ok"]),
-        (PortTrial("t2", "its agent is older", made=False), ["warning", "warning"]),
+        (PortTrial("t2", "its agent did not respond", made=False), ["warning", "warning"]),
     ],
 )
 @virtually
@@ -208,7 +204,7 @@ async def test_ready_tasks_are_probed_and_the_firewalls_of_their_nodes_are_repor
     async def try_port(view, endpoint):
         return second if endpoint.task_id == "t2" else PortTrial("t1", "nothing listens", "listen")
 
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await setter(made)(options={"request_id": "no-proxies"}, proxy_labels={"edge": "true"})
         await apply(made.workloads, write("web", ingress=[{"host": "app.test", "paths": ["/a", "/b"], "tls": "none"}]))
         for number in (1, 2, 3):
@@ -249,7 +245,7 @@ def test_a_failing_certificate_is_reported_with_the_error_message_of_the_ca():
 
 @virtually
 async def test_the_node_api_omits_the_commands_that_would_expose_a_service():
-    async with serving("0.3") as made:
+    async with serving("0.14") as made:
         await add_node(made, 1, NodeNetwork(http_port=80, firewall_cures=("ufw allow 80/tcp", "ufw allow 5432/tcp")))
         handlers = NodeHandlers(build_access(made.cluster), lambda _: None)
         (node,) = (await handlers.ListNodes(node_pb2.ListNodesRequest(), CONTEXT)).nodes

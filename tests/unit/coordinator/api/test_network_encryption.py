@@ -22,7 +22,7 @@ WORKING = NodeTunnel(stage=PROBING, connected=("n1", "n2"))
 
 @asynccontextmanager
 async def leading(second):
-    async with serving("0.12") as made:
+    async with serving("0.14") as made:
         for number, tunnel in enumerate((WORKING, second), 1):
             await add_node(made, number, NodeNetwork(tunnel=tunnel))
         controller = EncryptionController(made.cluster.replica, CLOCK, frozenset, 8070)
@@ -80,10 +80,8 @@ async def test_a_choice_of_the_default_is_stored(level, stored):
 
 @virtually
 async def test_invalid_requests_store_nothing():
-    async with serving("0.11") as made:
+    async with serving("0.14") as made:
         change = setter(made)
-        with pytest.raises(Conflict, match="feature level"):
-            await change(encryption="on")
         with pytest.raises(Conflict, match="no keys"):
             await change(rotate_keys=True)
         with pytest.raises(InvalidSpec):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from cloudless.core.manifest.serialization import write_spec
-from cloudless.core.manifest.version_gates import find_field_features, find_gated_fields
 from cloudless.core.tasks.task_template import same_task_template
 from tests.unit.core.manifest.samples import read
 
@@ -19,19 +18,15 @@ SERVICE_SETTINGS = [
 
 
 @pytest.mark.parametrize("fields", SERVICE_SETTINGS)
-def test_a_service_setting_needs_the_feature_level_and_replaces_no_task(fields):
+def test_a_service_setting_replaces_no_task(fields):
     (plain, _), (spec, problems) = read({"image": "i"}), read({"image": "i", **fields})
     assert (problems, write_spec(spec)) == ([], write_spec(plain) | fields)
-    assert [release for _, release in find_gated_fields(spec, "0.6")] == ["0.7"]
     assert same_task_template(plain, spec)
-    assert find_field_features(spec) == ()
 
 
-def test_cluster_first_needs_the_feature_level_and_a_new_agent():
+def test_cluster_first_is_read():
     spec, problems = read({"image": "i", "dns": {"clusterFirst": True}})
     assert (problems, spec.container.dns.cluster_first) == ([], True)
-    assert find_gated_fields(spec, "0.6") == (("dns.clusterFirst", "0.7"),)
-    assert find_field_features(spec) == ("fields-of-0.7",)
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a..b", "*.test", "10.0.0.1", "localhost", "a@b", "a" * 64, 7])

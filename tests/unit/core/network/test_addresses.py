@@ -6,16 +6,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, NetworkRecord, Port, ServiceAddress
+from cloudless.core.model import NetworkRecord, Port, ServiceAddress
 from cloudless.core.network.service_addresses import REUSE_COOLDOWN_MS, find_address, name_server_of, plan_addresses
 from tests.harness.builders import TestCluster, build_malformed, build_workload
 
 OF_FIVE = "10.9.0.0/29"
 
 
-def cluster_with(names, service_range=OF_FIVE, level="0.3"):
+def cluster_with(names, service_range=OF_FIVE):
     cluster = TestCluster()
-    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     cluster.put(keys.NETWORK, NetworkRecord(service_range=service_range))
     add(cluster, names)
     return cluster
@@ -46,8 +45,7 @@ def test_a_full_range_has_given_all_but_its_ends_and_the_name_server():
     assert plan_addresses(cluster.machine, 1).left_out == (("default", "f"),)
 
 
-def test_there_is_none_without_ports_or_before_the_feature_level():
-    assert not settle(cluster_with("a", level="0.2"))
+def test_there_is_none_without_ports():
     cluster = cluster_with("")
     cluster.add_workload(build_workload("a"))
     assert not settle(cluster)

@@ -94,5 +94,5 @@ def test_a_rollout_that_declares_a_port_or_ceases_to_uses_old_and_new_tasks():
 def test_it_gets_an_address_without_any_port_and_no_host_answers_in_its_place():
     cluster = cluster_of((), ((), {}))
     assert build_table(build_map(cluster.machine), "n1", {}).names["web.default.cloudless"] == ()
-    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
+    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
     assert len(plan_addresses(cluster.machine, 1).changes) == 1

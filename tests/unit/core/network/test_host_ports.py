@@ -26,8 +26,8 @@ from tests.unit.core.manifest import samples
 class Cluster:
     """The nodes h1, h2 and h3. Coordinator c1 has the address of h1."""
 
-    def __init__(self, level="0.3"):
-        self.cluster = SimpleNamespace(feature_level=level)
+    def __init__(self):
+        self.cluster = SimpleNamespace(feature_level="0.14")
         self.coordinators = {
             "c1": CoordinatorRecord(id="c1", api_address="10.0.0.1:8080", raft_address="10.0.0.1:3000")
         }
@@ -60,7 +60,6 @@ def workload(port=0, node="", name="web", protocol="tcp", **fields):
 SITE = workload(name="site", ingress=["a.example.com"])
 
 
-@pytest.mark.parametrize("level", ["0.2", "0.3"])
 @pytest.mark.parametrize(
     ("port", "node", "message"),
     [
@@ -76,9 +75,9 @@ SITE = workload(name="site", ingress=["a.example.com"])
         (8080, "h9", "no node matches the workload's placement yet"),
     ],
 )
-def test_a_port_of_cloudless_is_rejected(level, port, node, message):
+def test_a_port_of_cloudless_is_rejected(port, node, message):
     with pytest.raises(Conflict, match=message):
-        Cluster(level).apply(workload(port, node))
+        Cluster().apply(workload(port, node))
 
 
 def test_a_container_in_the_host_network_is_checked_too():

@@ -70,7 +70,7 @@ def test_a_stopping_task_gets_no_connections(change):
     assert list_backends(cluster) == []
 
 
-def test_an_agent_derives_the_same_entry_and_older_agents_see_no_task():
+def test_an_agent_derives_the_same_entry_for_an_unready_task():
     entry = derive_entry(build_cluster().machine, "task/starting", "cloudless", {})
     assert entry == derive_local_entry(local("starting", desired=desired("starting", spec=PROBED), ready=False), HOST)
     assert (entry.task, entry.unready_task.id) == (None, "starting")

@@ -12,10 +12,6 @@ from cloudless.core.model import ServiceSpec
 UPGRADE_HINT = (
     f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}; run `cloudless cluster upgrade --finish`"
 )
-OLDER_AGENTS_NOTE = (
-    f"except for containers on nodes whose agent is older than version {feature_gates.COMPOSE_NETWORK_FEATURES}; "
-    "upgrade those agents"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,16 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.convert.network_features.facts import (
-    OLDER_AGENTS_NOTE,
-    UPGRADE_HINT,
-    NetworkFacts,
-    describe_restriction,
-    to_network_name,
-)
+from cloudless.core.compose.convert.network_features.facts import NetworkFacts, describe_restriction, to_network_name
 from cloudless.core.compose.names import to_object_name
 
 _BUILT_IN = ("host", "none", "bridge")
@@ -38,8 +31,6 @@ def plan_sharing(network: ComposeSetting, facts: DeploymentFacts) -> Sharing:
         return Sharing()  # `--ignore` hides `name` or `external`, or the name is the default
     if name in _BUILT_IN:
         return Sharing(obstacle=f"`{name}` is a built-in Docker network; use `network_mode: {name}` instead")
-    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
-        return Sharing(obstacle=UPGRADE_HINT)
     if facts.preview is not None:
         return Sharing(obstacle="a preview cannot use shared networks")
     entry = _find_external_network(name, facts.networks) if is_external else name
@@ -59,8 +50,7 @@ def report_sharing(network: ComposeSetting, facts: DeploymentFacts, *, has_route
             "the external network becomes private to this project; the built-in proxy does not need it to reach "
             "your services"
         )
-    # With routes, earlier feature levels have always accepted every external network.
-    elif obstacle and external.value and (facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or not has_routes):
+    elif obstacle and external.value:
         external.reject(f"cannot join the external network {name.value}: {obstacle}")
     elif obstacle:
         name.mark_different(f"the network {name.value} is not shared with other projects: {obstacle}")
@@ -78,8 +68,6 @@ def _report_shared(network: ComposeSetting, entry: str, facts: DeploymentFacts, 
     else:
         message = f"the network is shared with all projects that name the network {entry}"
     name.accept(message)
-    if facts.has_older_agents:
-        name.mark_different(f"{message}, {OLDER_AGENTS_NOTE}")
     if not external.value:
         return
     if foreign is not None and entry not in foreign and not leads_to_traefik:

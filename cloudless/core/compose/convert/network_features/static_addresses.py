@@ -10,16 +10,10 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import (
-    OLDER_AGENTS_NOTE,
-    UPGRADE_HINT,
-    describe_restriction,
-    to_network_name,
-)
+from cloudless.core.compose.convert.network_features.facts import describe_restriction, to_network_name
 from cloudless.core.compose.project import KeyPath, format_path
 
 _BY_NAME = "other services reach this service by name"
@@ -53,16 +47,13 @@ def convert_static_addresses(
         ipv4.mark_different(
             "the network's members reach the service at this address over TCP and UDP, but the container has a "
             "different address: it cannot listen on this address, and its connections come from it only if "
-            "they go to another static address on the same node"
-            + (f". All members can use the address, {OLDER_AGENTS_NOTE}" if facts.has_older_agents else ""),
+            "they go to another static address on the same node",
             f"staticAddresses.{network}",
         )
         draft.put_entry("staticAddresses", network, ipv4.value, ipv4)
 
 
 def _find_obstacle(network: str, address: str, facts: DeploymentFacts) -> str:
-    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
-        return UPGRADE_HINT
     if not facts.can_publish_ports:
         return "no node manages firewall rules (as in a dev cluster)"
     if facts.networks.is_restricted and (network, address) not in facts.networks.addresses:

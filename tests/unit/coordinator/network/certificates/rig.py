@@ -81,7 +81,7 @@ class Rig:
 async def rigged(folder):
     async with serving(folder) as service:
         rig = Rig(service)
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.3"))
+        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.14"))
         await rig.use("https://ca.test/directory")
         await rig.proxy(http_port=80)
         yield rig

@@ -9,12 +9,12 @@ from loguru import logger
 from cloudless.adapters.pki.server_certificates import new_key_pem
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, RouteTls
+from cloudless.core.model import RouteTls
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import SetSecretRequest
 from tests.harness.virtual_time import virtually
-from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
+from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.network.certificates.rig import rigged
 from tests.unit.coordinator.network.certificates.service_fixtures import KEY, own
 
@@ -52,9 +52,6 @@ async def test_what_cannot_be_stored_is_refused_by_name(tmp_path):
         ):
             with pytest.raises(InvalidSpec, match=words):
                 await rig.call("SetCertificate", **fields)
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.2"))
-        with pytest.raises(Conflict, match="feature level"):
-            await rig.call("SetCertificate", **own(rig))
 
 
 @virtually

@@ -86,7 +86,7 @@ class ZoneCluster:
         await self.rig.cluster.set_reachable(f"n{number}", is_online)
 
     async def set_cluster(self, **fields):
-        await self.rig.put(keys.CLUSTER, ClusterRecord(**{"id": CLUSTER_ID, "feature_level": "0.12", **fields}))
+        await self.rig.put(keys.CLUSTER, ClusterRecord(**{"id": CLUSTER_ID, "feature_level": "0.14", **fields}))
 
     def get_zone(self):
         return find_record(self.rig.view, DnsZone, ZONE)
