@@ -70,17 +70,20 @@ class TargetMove:
 
     @asynccontextmanager
     async def pause(self) -> AsyncIterator[None]:
-        """Wait until the target is idle. After a failure, only a pause that the user has started continues."""
-        was_paused = bool(self._original.paused_until_ms)
+        """Wait until the target is idle. A failure ends the pause if this attempt has started it."""
+        ends_pause = not self._original.paused_until_ms
         await self._write(self._plan_extension)
         renewal = asyncio.create_task(self._renew_pause(), name="target-pause")
         try:
             await self._wait_until_idle()
             yield
+        except asyncio.CancelledError:
+            ends_pause = False  # The client's retry may already depend on the pause.
+            raise
         finally:
             renewal.cancel()
             await asyncio.gather(renewal, return_exceptions=True)
-            if not was_paused:
+            if ends_pause:
                 with suppress(CloudlessError):  # The pause also expires.
                     await self._write(lambda view: plan_pause(view, self._copy.name, 0, 0))
 

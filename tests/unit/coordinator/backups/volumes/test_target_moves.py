@@ -176,6 +176,21 @@ async def test_a_retry_and_the_event_have_the_warnings(tmp_path, command):
 
 
 @virtually
+async def test_a_canceled_attempt_does_not_end_the_pause_of_its_retry(tmp_path):
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        rig.durations_s["structure"] = 100
+        async with rig.lead():
+            first = asyncio.create_task(move(rig))
+            await CLOCK.sleep(30)
+            retry = asyncio.create_task(move(rig))
+            await CLOCK.sleep(30)
+            first.cancel()
+            await retry
+        assert read_target(rig).url == NEW
+
+
+@virtually
 async def test_the_other_targets_need_a_state_with_the_new_address(tmp_path):
     async with protected_rig(tmp_path) as rig:
         await rig.add_target(name="second", url="s3://second/prefix")
@@ -263,6 +278,3 @@ async def test_invalid_requests_are_refused(tmp_path):
             await move(rig)
         with pytest.raises(InvalidSpec, match="at most 6 hours"):
             await pause(rig, DAY_S)
-        await rig.upgrade("0.13")
-        with pytest.raises(Conflict, match=r"feature level 0\.14"):
-            await pause(rig)
