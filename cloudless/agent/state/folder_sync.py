@@ -25,7 +25,15 @@ from cloudless.adapters.host.durable_files import write_durably
 from cloudless.adapters.host.volume_files import VolumeTree
 from cloudless.core.artifacts.file_index import Entry, EntryKind, Index
 from cloudless.core.volumes.folder_safeguards import find_protected_paths
-from cloudless.core.volumes.folder_sync import ROOT, find_changed, keep_entries, list_already_applied, plan_folder
+from cloudless.core.volumes.folder_sync import (
+    ROOT,
+    DiskState,
+    Versions,
+    find_changed,
+    keep_entries,
+    list_already_applied,
+    plan_folder,
+)
 
 STATE_FILE = "folder.json"
 
@@ -35,8 +43,8 @@ class SyncState:
     """The sync state of a claim that is populated from a folder.
 
     `digest` is the applied folder version, or "" if there is none, and `index` is its index. `since_ms` is the time
-    when that version was requested. `begun` lists the indexes of unfinished syncs. `generated` lists the files of
-    the index that the volume had first. A sync never deletes them, because other checkouts may not have them.
+    when that version was requested. `begun` lists the indexes of unfinished syncs, oldest first. `generated` lists the
+    files of the index that the volume had first. A sync never deletes them, because other checkouts may not have them.
     `preexisting` lists the paths that a task had changed before a folder version changed them in the same way. A
     rollback does not undo these changes.
     """
@@ -94,8 +102,8 @@ def sync_folder(
     """Copy a version of an uploaded folder into a persistent volume. Return the paths that were not updated. Raises
     OSError.
 
-    `mounted` lists the files that tasks may have mounted individually. `marks_generated` needs `GENERATED_FILES`,
-    and `marks_preexisting` needs `FILE_ROLLBACKS`. `reverted` has the digests of the versions that `target` rolls back.
+    `mounted` lists the files that tasks may have mounted individually. `reverted` has the digests of the versions that
+    `target` rolls back.
     """
     applied, new = read_sync_state(volume), adjust_permissions(target.index)
     if not applied.index and not os.listdir(volume):  # a new claim, whose mode and owner are still the defaults
@@ -107,23 +115,26 @@ def sync_folder(
     tree = VolumeTree(volume)
     servers = {database.kind for database in find_databases(volume, with_sqlite=False)}
     is_rollback = applied.digest in reverted
-    unreverted = find_changed([applied.index], new).keys() & applied.preexisting if is_rollback else set()
-    new = keep_entries(new, applied.index, unreverted)
+    # The sync of the failed release may be unfinished, in which case the applied version is still the restored one.
+    latest = applied.begun[-1] if applied.begun else applied.index
+    undoes_latest = is_rollback or bool(reverted and applied.begun)
+    unreverted = find_changed([latest], new).keys() & applied.preexisting if undoes_latest else set()
+    new = keep_entries(new, latest, unreverted)
     guarded = find_protected_paths(
         applied.index, applied.begun, new, tree.has, tree.is_sqlite, servers, is_rollback=is_rollback
     )
-    generated = _find_generated(applied, new, tree) if marks_generated else set(applied.generated)
+    generated = _find_generated(applied, new, tree)
     paths = {entry.path for entry in new}
     omitted = set(filter(tree.has, generated - paths))
     guarded = {path: path for path in omitted} | guarded
     applied = replace(applied, generated=tuple(sorted(generated)))
     new, *before = (tuple(e for e in index if e.path not in guarded) for index in (new, applied.index, *applied.begun))
-    changed = find_changed(before, new)
+    changed = {path: versions for path, versions in find_changed(before, new).items() if path not in unreverted}
     disk = tree.observe(changed, new)
     plan = plan_folder(changed, new, disk)
-    already_applied = list_already_applied(changed, new, disk) if marks_preexisting else set()
-    preexisting = _update_preexisting(applied, changed, already_applied)
-    _write(volume, replace(applied, begun=tuple(dict.fromkeys((*applied.begun, new))), preexisting=preexisting))
+    preexisting = _update_preexisting(applied, changed, new, disk)
+    begun = (*(index for index in applied.begun if index != new), new)
+    _write(volume, replace(applied, begun=begun, preexisting=preexisting))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)
     # An omitted file stays in the index, so that an edit from another checkout still applies.
@@ -139,18 +150,17 @@ def _find_generated(applied: SyncState, new: Index, tree: VolumeTree) -> set[str
     return {*applied.generated, *filter(tree.has, added)}
 
 
-def _update_preexisting(applied: SyncState, changed: Collection[str], already_applied: set[str]) -> tuple[str, ...]:
-    known = set(applied.preexisting)
-    by_tasks = already_applied & known if applied.begun else already_applied  # An interrupted sync wrote the others.
-    return tuple(sorted(known.difference(changed) | by_tasks))
+def _update_preexisting(applied: SyncState, changed: Versions, new: Index, disk: DiskState) -> tuple[str, ...]:
+    known, already_applied = set(applied.preexisting), list_already_applied(changed, new, disk)
+    by_tasks = already_applied
+    for position in range(1, len(applied.begun) + 1):  # An unfinished sync may have written the content that it has.
+        unfinished = {path: (versions[position],) for path, versions in changed.items()}
+        by_tasks = by_tasks & list_already_applied(unfinished, new, disk)
+    return tuple(sorted(known.difference(changed) | (known & already_applied) | by_tasks))
 
 
 def _write(volume: Path, applied: SyncState) -> None:
-    document = asdict(applied)
-    for optional in ("generated", "preexisting"):
-        if not document[optional]:
-            del document[optional]
-    write_durably(volume.with_name(STATE_FILE), json.dumps(document, default=lambda kind: kind.value))
+    write_durably(volume.with_name(STATE_FILE), json.dumps(asdict(applied), default=lambda kind: kind.value))
 
 
 def _read_index(entries: list[dict[str, Any]]) -> Index:

@@ -20,24 +20,6 @@ def volume(tmp_path):
     return tmp_path / "id/data"
 
 
-def test_generated_files_are_not_recorded_below_their_feature_level(tmp_path):
-    volume = tmp_path / "data"
-    volume.mkdir()
-    (volume / "key").write_text("x")
-    target = SyncState("v1", 1, index_of({"key": "x"}))
-    sync_folder(volume, target, lambda entry: [b"x"], marks_generated=False)
-    assert "generated" not in (tmp_path / "folder.json").read_text()
-
-
-@pytest.mark.parametrize("is_enabled", [False, True])
-def test_preexisting_changes_are_recorded_only_from_their_feature_level(volume, is_enabled):
-    bring(volume, {"key": "old"})
-    (volume / "key").write_text("x")
-    target = SyncState("v2", 2, index_of({"key": "x"}))
-    sync_folder(volume, target, lambda entry: [b"x"], marks_preexisting=is_enabled)
-    assert ("preexisting" in volume.with_name("folder.json").read_text()) == is_enabled
-
-
 def test_an_untouched_volume_is_each_version_of_its_folder(volume):
     for files in (V1, V2, V1, {"a": "1"}, {}):
         assert (bring(volume, files), read(volume)) == ([], files)
