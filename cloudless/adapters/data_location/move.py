@@ -22,7 +22,7 @@ from cloudless.adapters.data_location import record
 from cloudless.adapters.data_location.attachment import attach_data, read_mounts, require_disk
 from cloudless.adapters.data_location.preflight import POOL_FILE, check_move, find_mount, name_old_copy
 from cloudless.adapters.data_location.programs import run_program
-from cloudless.adapters.data_location.record import STORE, STORE_DATA, STORE_ID, has_old_copy, has_store
+from cloudless.adapters.data_location.record import MOVED_MARKER, STORE, STORE_DATA, STORE_ID, has_old_copy, has_store
 from cloudless.adapters.host.durable_files import sync_filesystem, write_durably
 from cloudless.adapters.host.tree_copy import find_difference
 from cloudless.errors import CloudlessError, Conflict
@@ -45,7 +45,8 @@ class DataMover:
         self._record_file = record_file
         self._due_file = record_file.with_name(record.DUE_FILE.name)
         self._in_use_file = in_use_file
-        self.location = record.load_record(data_dir, record_file)
+        self._failure_file = in_use_file.with_name(record.FAILURE_FILE.name)
+        self.location = record.load_record(data_dir, record_file, self._failure_file)
 
     def request(self, target: Path) -> None:
         """Move the data at the next boot, if `DUE_FILE` has been created by then. Raises Conflict or OSError."""
@@ -61,13 +62,15 @@ class DataMover:
         if self.location.is_copying:
             self._abandon("the copy was interrupted by a restart of the host or the agent")
         elif self.location.phase and not self._in_use_file.exists():
-            self._in_use_file.touch()
             try:
                 self._move(mount_wait_s)
             except CloudlessError as error:
                 self._abandon(error.message)
             except OSError as error:
                 self._abandon(str(error.strerror or error))
+            self._in_use_file.touch()  # This comes last, so that an agent that is killed earlier tries again.
+        elif self.location.error and self._failure_file.exists():
+            self._store_result()
         attach_data(self.location)
 
     def delete_old_copy(self) -> None:
@@ -128,16 +131,27 @@ class DataMover:
 
     def _abandon(self, reason: str) -> None:
         # A switch whose directory sync has failed is still in effect, and its copy must not be deleted.
-        self.location = record.load_record(Path(self.location.data_dir), self._record_file)
-        if not self.location.phase:
-            return
-        logger.error("the data directory was not moved to {}: {}", self.location.target, reason)
-        with suppress(OSError):  # A full or broken disk must not keep the tasks from starting.
-            self._update(phase="", error=reason)
+        self.location = record.load_record(Path(self.location.data_dir), self._record_file, self._failure_file)
+        if self.location.phase:
+            logger.error("the data directory was not moved to {}: {}", self.location.target, reason)
+            self.location = replace(self.location, phase="", error=reason)
+        self._store_result()
         with suppress(OSError):
             self._discard_partial_copy()
 
+    def _store_result(self) -> None:
+        """A full or broken disk must neither keep the tasks from starting nor hide that the move has ended."""
+        try:
+            record.save_record(self.location, self._record_file)
+            self._failure_file.unlink(missing_ok=True)
+        except OSError as error:
+            logger.error("cannot write {}, so the agent's next start tries again: {}", self._record_file, error)
+            with suppress(OSError):
+                record.save_record(self.location, self._failure_file)
+
     def _discard_partial_copy(self) -> None:
+        if (self.location.content_dir / MOVED_MARKER).exists():  # The disk has lost a switch, so the copy is in use.
+            return
         if has_store(self.location.target, self.location.target_id):
             _delete_store(Path(self.location.target, STORE))
 

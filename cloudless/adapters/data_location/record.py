@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import write_durably
@@ -11,6 +11,8 @@ from cloudless.errors import HostNotReady
 
 RECORD_FILE = Path("/etc/cloudless/agent-data.json")
 DUE_FILE = RECORD_FILE.with_suffix(".due")
+FAILURE_FILE = Path("/run/cloudless-data-move-failure.json")
+"""The record of an abandoned move, for as long as a full or broken disk keeps it from replacing `RECORD_FILE`."""
 STORE, STORE_ID, STORE_DATA = "cloudless-data", "id", "data"
 MOVED_MARKER = "moved"
 REQUESTED, COPYING, VERIFYING = "requested", "copying", "verifying"
@@ -58,8 +60,19 @@ def format_record(location: DataLocation) -> str:
     return json.dumps(asdict(location))
 
 
-def load_host_record(path: Path = RECORD_FILE) -> DataLocation:
+def apply_failure(stored: DataLocation, failure: DataLocation) -> DataLocation:
+    """Return `stored` with the result of its move, if that is the move whose failure `FAILURE_FILE` records."""
+    is_abandoned = stored.phase and failure.error and stored.target_id == failure.target_id
+    return replace(stored, phase="", error=failure.error) if is_abandoned else stored
+
+
+def load_host_record(path: Path = RECORD_FILE, failure_file: Path = FAILURE_FILE) -> DataLocation:
     """Return the record of the host's installed agent. Raises HostNotReady."""
+    stored = _read_record(path)
+    return apply_failure(stored, _read_record(failure_file)) if stored.phase else stored
+
+
+def _read_record(path: Path) -> DataLocation:
     try:
         return parse_record(path.read_text())
     except (FileNotFoundError, PermissionError):
@@ -68,10 +81,10 @@ def load_host_record(path: Path = RECORD_FILE) -> DataLocation:
         raise HostNotReady(f"cannot read {path}: {error}", hint="repair or restore that file") from error
 
 
-def load_record(data_dir: Path, path: Path = RECORD_FILE) -> DataLocation:
+def load_record(data_dir: Path, path: Path = RECORD_FILE, failure_file: Path = FAILURE_FILE) -> DataLocation:
     """Return the record of a data directory. The host's record does not apply to other agents on the host."""
     unmoved = DataLocation(data_dir=str(data_dir.resolve()))
-    location = load_host_record(path)
+    location = load_host_record(path, failure_file)
     return location if location.data_dir == unmoved.data_dir else unmoved
 
 

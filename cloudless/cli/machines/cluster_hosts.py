@@ -15,7 +15,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cloudless.adapters.data_location.record import RECORD_FILE, STORE, STORE_ID, DataLocation, parse_record
+from cloudless.adapters.data_location.record import (
+    FAILURE_FILE,
+    RECORD_FILE,
+    STORE,
+    STORE_ID,
+    DataLocation,
+    apply_failure,
+    parse_record,
+)
 from cloudless.adapters.pki.certificate import pin_of, read_certificates, read_identity
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
 from cloudless.cli.machines.remote_host import Machine
@@ -235,12 +243,16 @@ def read_setting(machine: Machine, role: str, name: str) -> str:
 
 def read_location(machine: Machine) -> DataLocation:
     """Return where `node move-data` has put the data of a remote host's agent."""
-    script = f"if [ -e {RECORD_FILE} ]; then cat {RECORD_FILE}; else echo '{{}}'; fi"
-    output = machine.run_script(script, f"read {RECORD_FILE}")
+    stored = _read_location_file(machine, RECORD_FILE)
+    return apply_failure(stored, _read_location_file(machine, FAILURE_FILE)) if stored.phase else stored
+
+
+def _read_location_file(machine: Machine, path: Path) -> DataLocation:
+    output = machine.run_script(f"if [ -e {path} ]; then cat {path}; else echo '{{}}'; fi", f"read {path}")
     try:  # The output may start with a login banner.
         return parse_record(output.strip().rpartition("\n")[2])
     except ValueError as error:
-        raise Conflict(f"cannot read {RECORD_FILE} on {machine.ssh.target}: {error}") from error
+        raise Conflict(f"cannot read {path} on {machine.ssh.target}: {error}") from error
 
 
 def read_cluster_id(machine: Machine, role: str) -> str:

@@ -16,16 +16,13 @@ from cloudless.cli.machines.host_maintenance.host_boot import RECONNECT_INTERVAL
 from cloudless.cli.machines.host_maintenance.plan import HostPlan
 from cloudless.cli.machines.host_maintenance.rolling_reboot import RollingReboot
 from cloudless.cli.machines.remote_host import Machine
-from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.host_maintenance.reboot import is_marked, predict_effects
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.unit_formatting import size
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
 
@@ -44,7 +41,8 @@ class DataMove:
         self._timeout_s = timeout_s
         self._reboot: RollingReboot | None = None
         self._was_requested = False
-        _require_support(client, host)
+        if host.node is None:
+            raise Conflict(f"host {host.name} has no agent, so it stores no volumes", hint="select a node")
         self._machine = hosts.connect(host)
 
     def plan(self) -> HostPlan:
@@ -175,13 +173,3 @@ def _run_step(machine: Machine, *arguments: str) -> str:
 def _last_line(output: str) -> str:
     """The output may start with a login banner."""
     return output.strip().rpartition("\n")[2]
-
-
-def _require_support(client: Client, host: ClusterHost) -> None:
-    if host.node is None:
-        raise Conflict(f"host {host.name} has no agent, so it stores no volumes", hint="select a node")
-    if not has_reached(get_status(client).feature_level, feature_gates.DATA_MOVES):
-        raise Conflict(
-            f"`node move-data` requires feature level {feature_gates.DATA_MOVES}",
-            hint="upgrade the cluster with `cloudless upgrade --finish`",
-        )
