@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import secrets
 
-from cloudless.client.operations.backups.volumes.clones import require_time_support
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.model.preview import LOGIN_SECRET, PreviewRecord
 from cloudless.rpc.codec import from_message
@@ -20,8 +18,7 @@ from cloudless.rpc.v1.secret_pb2 import ListSecretsRequest, SetSecretRequest
 
 def configure_previews(client: Client, settings: PreviewSettings, *, dry_run: bool = False) -> PreviewSettings:
     request = pb.SetPreviewSettingsRequest(settings=settings, dry_run=dry_run)
-    with require_version("0.12", "use previews"):
-        return client.call(rpc.SET_PREVIEW_SETTINGS, request).settings
+    return client.call(rpc.SET_PREVIEW_SETTINGS, request).settings
 
 
 def has_login(client: Client, namespace: str) -> bool:
@@ -43,15 +40,12 @@ def create_login(client: Client, project: str) -> str:
 def prepare_preview(
     client: Client, project: str, name: str, *, with_data: bool, dry_run: bool, at_ms: int = 0
 ) -> PreviewRecord:
-    require_time_support(client, at_ms)
     request = pb.PreparePreviewRequest(project=project, name=name, with_data=with_data, dry_run=dry_run, at_ms=at_ms)
-    with require_version("0.12", "use previews"):
-        return from_message(client.call(rpc.PREPARE_PREVIEW, request).preview, PreviewRecord)
+    return from_message(client.call(rpc.PREPARE_PREVIEW, request).preview, PreviewRecord)
 
 
 def list_previews(client: Client, project: str = "", read: ReadOptions | None = None) -> pb.ListPreviewsResponse:
-    with require_version("0.12", "use previews"):
-        return client.call(rpc.LIST_PREVIEWS, pb.ListPreviewsRequest(read=read, project=project))
+    return client.call(rpc.LIST_PREVIEWS, pb.ListPreviewsRequest(read=read, project=project))
 
 
 def find_preview(client: Client, project: str, name: str) -> pb.PreviewStatus | None:
@@ -66,8 +60,7 @@ def delete_preview(client: Client, project: str, name: str, timeout_s: float) ->
         offline = ", ".join(status.awaited_node_ids)
         return bool(offline) or not status.record.deleting, offline, "stopping its tasks and deleting its data"
 
-    with require_version("0.12", "use previews"):
-        found = client.call(rpc.DELETE_PREVIEW, pb.DeletePreviewRequest(project=project, name=name)).found
+    found = client.call(rpc.DELETE_PREVIEW, pb.DeletePreviewRequest(project=project, name=name)).found
     if offline := wait_for(poll, timeout_s, f"deleted: preview {name}"):
         warn(f"these offline nodes delete their part of preview {name} when they return: {offline}")
     return found

@@ -2,8 +2,7 @@
 
 The edits are stored in an annotation of the service, as a JSON object. Its `fields` maps each user to a list of field
 paths, and its `release` is the release before the first edit. The annotation contains no values, so viewers may read
-it. `compose up` replaces all annotations and a project rollback restores them, so neither needs code for edits, even in
-an older client.
+it. `compose up` replaces all annotations and a project rollback restores them, so neither needs code for edits.
 
 While the release before the first edit is retained, a plan omits the fields that have their original values again.
 """
@@ -15,7 +14,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.page_sources import restore_page_sources
 from cloudless.core.compose.releases.services import as_started, get_service_name
 from cloudless.core.compose.resolve.interpolation import escape_values
@@ -24,10 +22,9 @@ from cloudless.core.manifest import diff_fields, to_manifest
 from cloudless.core.manifest.declarations import ANNOTATION_LENGTH_MAX, ANNOTATIONS_MAX, SPEC
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.core.versions import has_reached
 
 Edits = Mapping[str, str]
 """The user who last edited each field. A field is a manifest path, such as `image` or `env.LOG_LEVEL`."""
@@ -35,8 +32,6 @@ Edits = Mapping[str, str]
 
 def record_edits(view: View, updates: Sequence[SpecChange], actor: str) -> list[SpecChange]:
     """Add the fields that the updates change to the annotations of existing Compose services."""
-    if not has_reached(feature_level_of(view), feature_gates.CONSOLE_EDITS):
-        return list(updates)
     return [replace(update, record=_annotate(view, update.record, actor)) for update in updates]
 
 

@@ -79,8 +79,7 @@ def find_mismatch(
 
 def find_unrecorded_mismatch(images: Mapping[str, str], deployed_images: Mapping[str, str]) -> str:
     """Compare the services and images of the local Compose project with the deployed project, to detect
-    an unrelated project with the same name. This check is used if the origin of the deployed project is unknown.
-    Versions before 0.4 did not record the origin.
+    an unrelated project with the same name. This check is used if the stored metadata has no origin.
 
     The return value is the same as for `find_mismatch`. The checkout may be the one that the user always deploys from,
     so adding, removing or renaming services does not count as a mismatch on its own.

@@ -5,7 +5,7 @@ Docker Compose identifies a volume by its name, which defaults to PROJECT_KEY. T
 1. If the project has deployed the volume name before, the volume keeps its claim.
 2. If a claim has the name with a digest that rule 4 would choose, the volume keeps that claim.
 3. If a claim is named after the volume's key and belongs to no other volume name, the volume adopts that claim.
-   Releases before 0.4 named every claim after the key, and `volume import` is used in the same way.
+   Such a claim comes from `volume import`, or from a project whose stored metadata has no volume names.
 4. Otherwise the claim gets the volume name without the `PROJECT_` prefix. A digest is appended if another volume
    already uses that claim name, as for the second of the keys `app_data` and `app-data`.
 """

@@ -172,7 +172,7 @@ class PulledTag(Evolving):
 class ComposeProjectRecord(Record):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
-    `safe_releases` is the default for `safeReleases`. It depends on the feature level of the first deployment.
+    Every release sets `safe_releases`, which only coordinators of version 0.14 read, as the default for `safeReleases`.
     `kept_releases` is the number of releases that keep their images, or 0 for all.
     """
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.manifest.route_access import read_ranges
 from cloudless.core.model import PreviewRecord, PreviewSettings
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.certificates.tls_hosts import map_routed
 from cloudless.core.network.public_dns.zone_catalog import parse_name
 from cloudless.core.secrets.secret_catalog import find_secret
-from cloudless.core.state.cluster_view import View, list_records, require_level
+from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.state.preview_catalog import find_preview, get_settings
 from cloudless.core.text.field_reader import Fields, FieldViolations, quote
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -25,7 +24,6 @@ _DAY_S = 86_400
 
 def complete_settings(view: View, requested: PreviewSettings) -> PreviewSettings:
     """Return the settings to store. Raises InvalidSpec, NotFound or Conflict."""
-    require_level(view, "previews", feature_gates.PREVIEWS)
     project, problems = requested.project, FieldViolations()
     existing = get_settings(view, project)
     if not requested.enabled:

@@ -42,16 +42,6 @@ def list_released_services(view: View, namespace: str = "") -> Iterator[Workload
             yield from entry.record.services
 
 
-def defaults_to_safe_releases(view: View, namespace: str) -> bool:
-    """Return whether a project was first deployed, or would now be, at a feature level that has safe releases."""
-    if (project := find_project(view, namespace)) is not None:
-        return project.safe_releases
-    records = (workload.record for ref, workload in view.workloads.items() if ref[0] == namespace)
-    return has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES) and not any(
-        map(is_compose_service, records)
-    )
-
-
 def find_rolled_back(project: ComposeProjectRecord | None) -> ReleaseSummary | None:
     """Return the failed release if the newest release is its automatic rollback."""
     if project is None or not (project.releases[-1].restored_number and project.releases[-1].auto_rollback):

@@ -54,9 +54,3 @@ def test_previews_appear_under_their_project_and_an_operator_can_delete_them(tea
     submit(operator, "Delete")
     operator.wait_for_selector("tr[data-key=pr-2]", state="detached")
     assert audit(operator, "previews") == []
-
-    # An older coordinator does not have the RPC.
-    viewer.route("**/v1/previews*", lambda route: route.fulfill(status=404))
-    viewer.reload()
-    wait_for_text(viewer, "This project has no services.")
-    assert not viewer.get_by_role("alert").count()

@@ -30,7 +30,6 @@ from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
-from cloudless.core import feature_gates
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.safeguards.console_changes import find_checkout
 from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
@@ -48,7 +47,6 @@ from cloudless.core.keys import Kind
 from cloudless.core.orchestration import count_planned
 from cloudless.core.registry_images.selection import select_digests
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, TooLarge
@@ -111,7 +109,6 @@ class ComposeDeployHandler:
         files = {MAIN_FILE: request.compose_file.encode(), ENV_FILE: request.env_file.encode()}
         async with self._queue.acquire(current_actor()):
             view = await self._access.read_view(ReadOptions(), context)
-            require_level(view, "deployments of Compose files through the API", feature_gates.CONSOLE_DEPLOYMENTS)
             observed = observe_project(view, namespace)
             name, facts = choose_project_name(observed, get_record(view, namespace)), observe_namespace(view, observed)
             converted = await convert_in_subprocess(SubmittedProject(name=name, files=files, is_deployment=True), facts)

@@ -7,7 +7,7 @@ from typing import Any
 
 from cloudless.coordinator.api.compose_deploy import project_store
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.releases.deployments import add_adoption, require_releases
+from cloudless.coordinator.api.releases.deployments import add_adoption
 from cloudless.coordinator.api.releases.handlers import parse_namespace
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.core import keys
@@ -65,7 +65,6 @@ class ComposeRemovalHandler:
         )
 
     def _decide(self, view: View, observed: ObservedProject, request: pb.RemoveComposeRequest) -> WriteDecision:
-        require_releases(view)
         _require_unchanged(view, observed, request.plan_revision)
         namespace, guard = observed.namespace, project_store.guard_project(view, observed)
         record = project_store.get_record(view, namespace)

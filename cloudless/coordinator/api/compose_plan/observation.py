@@ -13,7 +13,6 @@ from cloudless.core.compose.convert.inputs_and_outputs import (
     BindFacts,
     DeployedService,
     DeploymentFacts,
-    is_older_agent,
 )
 from cloudless.core.compose.convert.network_drives import list_shared_drives
 from cloudless.core.compose.convert.network_features.facts import NetworkFacts, build_network_facts
@@ -30,7 +29,6 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind, WorkloadRecord, WorkloadSpec
 from cloudless.core.secrets import find_secret, list_secrets, map_users
 from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.state.releases import defaults_to_safe_releases
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.status import list_volumes
 
@@ -55,10 +53,6 @@ def observe_namespace(view: View, observed: ObservedProject) -> NamespaceFacts:
         or not all(node.info and node.info.network and node.info.network.plain for node in nodes),
         networks=_observe_networks(view, namespace),
         feature_level=feature_level_of(view),
-        safe_releases=defaults_to_safe_releases(view, namespace),
-        has_older_agents=any(
-            node.info and is_older_agent(node.info.executors, node.info.capabilities) for node in nodes
-        ),
     )
     return NamespaceFacts(
         deployment=replace(deployment, host_path_node=_choose_host_path_node(view, namespace, deployment)),

@@ -9,7 +9,6 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.backups.restores.data_upgrades import get_upgrading
 from cloudless.core.compose.releases.data_switches import plan_upgrade_switch
@@ -27,7 +26,7 @@ from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import Change
 from cloudless.core.registry_images.lookups import record_pulls
 from cloudless.core.state import View
-from cloudless.core.state.releases import is_compose_service, stores_releases
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.registry_digests import Digests
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
@@ -35,14 +34,6 @@ from cloudless.rpc.v1 import workload_pb2 as pb
 
 STEPS_MAX = 1_000
 SOURCE_BYTES_MAX = 32 * 1024
-
-
-def require_releases(view: View) -> None:
-    if not stores_releases(view):
-        raise Conflict(
-            f"the releases of Compose projects require feature level {feature_gates.RELEASES}",
-            hint="run `cloudless cluster upgrade --finish` to complete the upgrade",
-        )
 
 
 def check_preconditions(view: View, namespace: str, request: pb.ApplyWorkloadRequest) -> None:
@@ -85,7 +76,6 @@ def add_startup(
 
     The caller is authorized for the namespaces of the manifests, so only that namespace is changed.
     """
-    require_releases(view)
     namespaces = {manifest.namespace for manifest in manifests}
     if len(namespaces) != 1:
         raise InvalidSpec([FieldViolation("compose", "can be set only if all manifests are in the same namespace")])

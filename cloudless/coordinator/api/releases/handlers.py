@@ -6,7 +6,6 @@ from dataclasses import asdict
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.releases.deployments import require_releases
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
@@ -22,7 +21,7 @@ from cloudless.core.model import ComposeProjectRecord
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import View
-from cloudless.core.state.releases import defaults_to_safe_releases, find_project
+from cloudless.core.state.releases import find_project
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -36,15 +35,12 @@ class ReleaseHandlers:
 
     async def ListReleases(self, request: pb.ListReleasesRequest, context: Any) -> pb.ListReleasesResponse:
         view = await self._access.read_view(request.read, context)
-        require_releases(view)
         namespace, now_ms = parse_namespace(request.namespace), self._access.clock.wall_ms()
         # A project without a history is listed with the release that its next change will store.
         adoption = plan_adoption(view, namespace, now_ms)
         project = adoption.project if adoption is not None else find_project(view, namespace)
         if project is None:
-            return pb.ListReleasesResponse(
-                header=self._access.header(), safe_releases=defaults_to_safe_releases(view, namespace)
-            )
+            return pb.ListReleasesResponse(header=self._access.header(), safe_releases=True)
         # The leader stores a new status after a short delay.
         releases = (evaluate_release(view, namespace, project.releases[-1], now_ms), *reversed(project.releases[:-1]))
         removed = list_removed_services(view, namespace) if request.with_removed_services else []
@@ -53,7 +49,7 @@ class ReleaseHandlers:
         return pb.ListReleasesResponse(
             header=self._access.header(),
             project=project.name,
-            safe_releases=project.safe_releases,
+            safe_releases=True,
             releases=[codec.to_message(release, objects_pb2.ReleaseSummary) for release in releases],
             removed_services=[codec.to_message(record, objects_pb2.WorkloadRecord) for record in removed],
         )
@@ -88,7 +84,6 @@ class ReleaseHandlers:
         return pb.DeleteReleasesResponse(header=self._access.header(written.revision), **written.answer)
 
     def _decide_rollback(self, view: View, namespace: str, request: pb.RestoreReleaseRequest) -> WriteDecision:
-        require_releases(view)
         require_not_handed_back(view, namespace)
         project = _get_project(view, namespace, request.if_newest_number)
         options = RollbackOptions(
@@ -139,7 +134,7 @@ def _list_restored_fields(view: View, namespace: str, plan: RollbackPlan) -> lis
     return [
         pb.RestoredField(service=get_service_name(record), path=path, before=old, after=new)
         for record in records
-        for path, old, new in diff_values(as_started(deployed[record.name]).spec, record.spec, record.defaults_level)
+        for path, old, new in diff_values(as_started(deployed[record.name]).spec, record.spec)
     ]
 
 

@@ -11,15 +11,12 @@ from cloudless.coordinator.api.releases.uploads import select_pulls
 from cloudless.coordinator.api.state_access import deadline_s
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, read_once
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.registry_images.lookups import ON_START, PULL_OPTIONS
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.registry_digests import read_digests
-from cloudless.core.versions import has_reached
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -43,7 +40,7 @@ class ImageHandlers:
             manifests, pull, LOOKUP_SHARE * deadline_s(context), skipped, only_pulls=request.dry_run
         )
         namespace, pulled = manifests[0].namespace, dict[str, str]()
-        if request.pending and not request.dry_run and _may_defer_pulls(self._access.view, namespace):
+        if request.pending and not request.dry_run and find_project(self._access.view, namespace) is not None:
             pulled.update(await self._resolver.defer_pulls(namespace, resolutions, context))
         elif not request.dry_run:
             await self._resolver.record(resolutions, context, retries=pull != ON_START)
@@ -71,11 +68,6 @@ async def read_image_request(read: ReadManifests, text: str, pull: str) -> Manif
     if len({manifest.namespace for manifest in manifests}) != 1:
         raise InvalidSpec([FieldViolation("manifest", "must contain the workloads of exactly one namespace")])
     return manifests
-
-
-def _may_defer_pulls(view: View, namespace: str) -> bool:
-    has_history = find_project(view, namespace) is not None
-    return has_history and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
 
 
 def _list_outdated(view: View, resolution: Resolution) -> Iterator[str]:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.releases.history import HistoryUpdate
 from cloudless.core.compose.releases.uploads import Upload, plan_upload_promotions
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.plan import Change
 from cloudless.core.registry_images.lookups import record_pulls
-from cloudless.core.state.cluster_view import View, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.state.pending_view import with_pending_writes
 from cloudless.core.state.releases import find_project
 from cloudless.core.tasks.image_name import find_image_name_error
@@ -30,7 +29,7 @@ def select_uploads(
     """
     if not uploads:
         return view, Change()
-    namespace = _validate(view, manifests, "uploads", len(uploads))
+    namespace = _validate(manifests, "uploads", len(uploads))
     selected = [Upload(upload.kind, upload.name, upload.version) for upload in uploads]
     promotions = plan_upload_promotions(view, namespace, selected)
     return with_pending_writes(view, promotions.puts), promotions
@@ -42,7 +41,7 @@ def select_pulls(
     """Like `select_uploads`, for the registry digests that become the last pulls of the Compose project."""
     if not pulled:
         return view, Change()
-    namespace = _validate(view, manifests, "images.pulled", len(pulled))
+    namespace = _validate(manifests, "images.pulled", len(pulled))
     if any(find_image_name_error(image) or not DIGEST.fullmatch(digest) for image, digest in pulled.items()):
         raise InvalidSpec([FieldViolation("images.pulled", "must map image names to digests such as sha256:…")])
     if (project := find_project(view, namespace)) is None:
@@ -51,9 +50,8 @@ def select_pulls(
     return with_pending_writes(view, change.puts), change
 
 
-def _validate(view: View, manifests: Sequence[WorkloadManifest], field: str, count: int) -> str:
+def _validate(manifests: Sequence[WorkloadManifest], field: str, count: int) -> str:
     """Return the namespace of the manifests."""
-    require_level(view, "pending uploads", feature_gates.PENDING_UPLOADS)
     namespaces = {manifest.namespace for manifest in manifests}
     if len(namespaces) != 1:
         raise InvalidSpec([FieldViolation(field, "can be set only if all manifests are in the same namespace")])

@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_settings, references_host
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_names import UPGRADE_HINT, NameConverter, list_declared_names
+from cloudless.core.compose.convert.network_names import NameConverter, list_declared_names
 
 _TEMPLATE = re.compile(r"\{\{[^}]*\.(Service|Node|Task)\.")
 _TEMPLATES_UNSUPPORTED = (
@@ -23,10 +22,10 @@ def convert_names(drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -
     """Set the names and DNS settings of all services. Call this after converting their other settings."""
     NameConverter(drafts, facts).convert()
     for draft in drafts.values():
-        _convert_resolver(draft, facts)
+        _convert_resolver(draft)
         if draft.spec.get("discoverPorts"):
             _set_self_hostname(draft, drafts)
-            _report_default_names(draft, drafts, facts)
+            _report_default_names(draft, drafts)
 
 
 def reject_swarm_templates(draft: ManifestDraft) -> None:
@@ -64,14 +63,11 @@ def _list_short_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft])
     return (name for name in names if "." not in name)
 
 
-def _report_default_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -> None:
-    """Report the settings that use a default container name of the service, if the name works differently."""
-    if draft.spec.get("replicas", 1) > 1:
-        difference = f"resolves to the address of the service {draft.name}, which balances across all replicas"
-    elif not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or facts.has_older_agents:
-        difference = f"may not resolve; use the name {draft.name}, or {UPGRADE_HINT}"
-    else:
+def _report_default_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft]) -> None:
+    """Report the settings that use a default container name of a service with several replicas."""
+    if draft.spec.get("replicas", 1) <= 1:
         return
+    difference = f"resolves to the address of the service {draft.name}, which balances across all replicas"
     prefix = re.escape(f"{draft.service.report.project.name}-{draft.service.key}-")
     pattern = re.compile(rf"(?<![\w.-]){prefix}[0-9]+(?![\w-])")
     for setting in (setting for other in drafts.values() for setting in list_command_and_env_settings(other)):
@@ -79,29 +75,13 @@ def _report_default_names(draft: ManifestDraft, drafts: Mapping[str, ManifestDra
             setting.mark_different(f"the container name {match[0]} {difference}")
 
 
-def _convert_resolver(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+def _convert_resolver(draft: ManifestDraft) -> None:
     """Give `dns`, `dns_search` and `domainname` the meaning that they have in Docker Compose."""
-    # The new fields would keep a task off the node of an older agent, even if the task's volume is on that node.
-    is_supported = facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and not facts.has_older_agents
-    if is_supported:
-        draft.copy("domainname", draft["domainname"])
-    else:
-        draft["domainname"].mark_different(f"this setting is not applied; to apply it, {UPGRADE_HINT}")
+    draft.copy("domainname", draft["domainname"])
     if draft["network_mode"]:
         return  # Docker resolves no service names in any network mode
     dns = draft.spec.get("dns", {})
-    if not is_supported:
-        _report_hidden_names(draft)
-    elif dns.get("servers") or dns.get("search"):
+    if dns.get("servers") or dns.get("search"):
         draft.put("dns.clusterFirst", True)
         if unused := dns.get("servers", ())[UPSTREAMS_MAX : UPSTREAMS_MAX + 1]:
             draft["dns"].mark_different(f"only the first two DNS servers are used, so {unused[0]} is never queried")
-
-
-def _report_hidden_names(draft: ManifestDraft) -> None:
-    if draft["dns"].value:
-        draft["dns"].mark_different(
-            f"the container uses only these DNS servers and cannot resolve service names; to fix this, {UPGRADE_HINT}"
-        )
-    for domain in draft["dns_search"]:
-        domain.mark_different(f"names in this domain take precedence over service names; to fix this, {UPGRADE_HINT}")

@@ -95,7 +95,7 @@ class DeploymentFacts:
     remapped_ports: Mapping[int, int] = field(default_factory=dict)
 
     def supports(self, level: str) -> bool:
-        """Return whether the manifests may use the fields of a feature level, such as "0.7"."""
+        """Return whether the manifests may use the fields of a feature level, such as "1.4"."""
         return self.feature_level is None or has_reached(self.feature_level, level)
 
 

@@ -11,9 +11,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites
+from cloudless.core.compose.convert.inputs_and_outputs import Prerequisites
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.quantities import is_number, to_seconds
 from cloudless.core.compose.convert.swarm_defaults import selects_swarm_restarts
@@ -30,9 +29,9 @@ _PROGRESS_DEADLINE_MAX_S = 7 * 86_400
 _CHECK_DEFAULTS = {"period": 30, "timeout": 30, "failureThreshold": 3}
 
 
-def convert_lifecycle(draft: ManifestDraft, facts: DeploymentFacts, *, stack: bool) -> None:
+def convert_lifecycle(draft: ManifestDraft, *, stack: bool, safe_releases: bool) -> None:
     _convert_restart(draft, stack=stack)
-    _convert_healthcheck(draft, draft["healthcheck"], facts, stack=stack)
+    _convert_healthcheck(draft, draft["healthcheck"], stack=stack, safe_releases=safe_releases)
     _convert_update(draft, draft["deploy"]["update_config"])
     draft["deploy"]["rollback_config"].mark_different(
         "this setting is not used: rollbacks use the settings in update_config"
@@ -106,16 +105,10 @@ def _convert_restart(draft: ManifestDraft, *, stack: bool) -> None:
     )
 
 
-def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: DeploymentFacts, *, stack: bool) -> None:
+def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, *, stack: bool, safe_releases: bool) -> None:
     kind, *arguments = check["test"].value or [""]
     if check["disable"].value or kind == "NONE":
-        if facts.supports(feature_gates.DISABLED_HEALTHCHECKS):
-            draft.put("noHealthcheck", True, check)
-        else:
-            check.mark_different(
-                "the health check does not affect readiness, but Docker still runs the image's HEALTHCHECK until you "
-                "run `cloudless cluster upgrade --finish` and then `compose up` again"
-            )
+        draft.put("noHealthcheck", True, check)
         return
     if not any(check[key] for key in ("test", "interval", "timeout", "retries", "start_period")):
         check["disable"].accept("matches the default behavior")
@@ -144,9 +137,9 @@ def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, facts: Dep
     startup_s = start_period_s + retries * (overrides["period"] or _CHECK_DEFAULTS["period"])
     # The retries that exceed the maximum threshold extend the start period.
     grace_s = start_period_s + max(0, retries - THRESHOLD_MAX) * (overrides["period"] or _CHECK_DEFAULTS["period"])
-    if facts.safe_releases and grace_s:
+    if safe_releases and grace_s:
         draft.put("readinessProbe.startPeriod", min(grace_s, _PROGRESS_DEADLINE_MAX_S))
-    if facts.supports(feature_gates.HEALTHCHECK_DEADLINES) and startup_s > Rollout().progress_deadline_s:
+    if startup_s > Rollout().progress_deadline_s:
         draft.put("rollout.progressDeadline", min(startup_s, _PROGRESS_DEADLINE_MAX_S))
 
 

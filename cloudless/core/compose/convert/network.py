@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
-from cloudless.core.compose.convert.network_features.facts import UPGRADE_HINT, to_network_name
+from cloudless.core.compose.convert.network_features.facts import to_network_name
 from cloudless.core.compose.convert.network_features.sharing import plan_sharing, report_sharing
 from cloudless.core.compose.convert.network_features.static_addresses import convert_static_addresses
 from cloudless.core.compose.convert.ports import convert_ports
@@ -35,10 +34,10 @@ def convert_network(draft: ManifestDraft, facts: DeploymentFacts) -> None:
             draft[key].mark_no_effect("this setting has no effect with host networking")
         return
     if mode.value == "none":
-        _remove_network(draft, mode, facts)
+        _remove_network(draft, mode)
         return
     if mode.value in ("bridge", "default"):
-        _join_default_bridge(draft, mode, facts)
+        _join_default_bridge(draft, mode)
     else:
         mode.reject("this network mode is not supported; use `host`, `bridge`, `none` or `service:NAME`")
     draft.put("discoverPorts", True)
@@ -48,7 +47,7 @@ def convert_network(draft: ManifestDraft, facts: DeploymentFacts) -> None:
         convert_ports(draft, facts)
     for network in draft["networks"]:
         _join_network(draft, network, facts)
-    _convert_external_links(draft, facts)
+    _convert_external_links(draft)
     endpoints = draft["deploy"]["endpoint_mode"]
     if endpoints.value == "dnsrr":
         endpoints.mark_different(
@@ -72,20 +71,14 @@ def convert_networks(
             network[key].mark_no_effect("this setting only applies to Docker networks")
 
 
-def _remove_network(draft: ManifestDraft, mode: ComposeSetting, facts: DeploymentFacts) -> None:
-    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
-        mode.reject(f"cannot run the service without a network: {UPGRADE_HINT}")
-        return
+def _remove_network(draft: ManifestDraft, mode: ComposeSetting) -> None:
     draft.put("noNetwork", True, mode)
     draft.add("networks", NO_NETWORK)
     for key in ("ports", "expose", "container_name", "external_links"):
         draft[key].mark_no_effect("this setting has no effect without a network")
 
 
-def _join_default_bridge(draft: ManifestDraft, mode: ComposeSetting, facts: DeploymentFacts) -> None:
-    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
-        mode.mark_different(f"the service cannot be made private, so all namespaces can reach it: {UPGRADE_HINT}")
-        return
+def _join_default_bridge(draft: ManifestDraft, mode: ComposeSetting) -> None:
     field = draft.add("networks", _DEFAULT_BRIDGE)
     mode.mark_different(
         "the service joins a private network with this project's other services that use `network_mode: bridge`; "
@@ -106,12 +99,10 @@ def _join_network(draft: ManifestDraft, network: ComposeSetting, facts: Deployme
         )
 
 
-def _convert_external_links(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+def _convert_external_links(draft: ManifestDraft) -> None:
     for link in draft["external_links"]:
         target, _, alias = link.value.lower().partition(":")
-        if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES):
-            link.reject(f"cannot link to a service of another project: {UPGRADE_HINT}")
-        elif not draft.spec.get("sharedNetworks"):
+        if not draft.spec.get("sharedNetworks"):
             link.reject(f"the service shares no network with {target}; add an `external` network that {target} is in")
         elif alias and alias != target:
             draft.put_entry("networkNames.links", alias, target, link)
@@ -163,15 +154,10 @@ def _report_internal(network: ComposeSetting, drafts: Mapping[str, ManifestDraft
     setting = network["internal"]
     if not isolated:
         setting.accept("no service loses internet access, because every member also has a network that is not internal")
-    elif facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) and facts.can_publish_ports:
+    elif facts.can_publish_ports:
         setting.accept(f"these services have no internet access: {isolated}")
     else:
-        cause = (
-            "no node manages firewall rules (as in a dev cluster)"
-            if facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES)
-            else UPGRADE_HINT
-        )
         setting.reject(
-            f"cannot block the internet access of the services {isolated}: {cause}. To deploy them without isolation "
-            "and with their `ports` published, pass `--ignore internal`"
+            f"cannot block the internet access of the services {isolated}: no node manages firewall rules (as in a dev "
+            "cluster). To deploy them without isolation and with their `ports` published, pass `--ignore internal`"
         )

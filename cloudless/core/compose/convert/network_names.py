@@ -1,7 +1,7 @@
 """Convert the names under which Docker resolves a service: aliases, container names, host names and link aliases.
 
-A name without dots that belongs to one service in all of its networks becomes an entry of `aliases`, which every
-release supports. Other names become `networkNames`. The cluster derives the default container names itself.
+A name without dots that belongs to one service in all of its networks becomes an entry of `aliases`. Other names
+become `networkNames`. The cluster derives the default container names itself.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.host_references import references_host
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
@@ -18,11 +17,6 @@ from cloudless.core.compose.convert.network_features.facts import to_network_nam
 from cloudless.core.compose.convert.network_features.sharing import plan_sharing
 from cloudless.core.manifest.names import ALIASES_MAX, is_alias, is_network_name
 from cloudless.core.text.urls import wildcard_of
-
-UPGRADE_HINT = (
-    f"upgrade all agents to version {feature_gates.COMPOSE_NETWORK_FEATURES} and run "
-    "`cloudless cluster upgrade --finish`"
-)
 
 
 @dataclass(slots=True)
@@ -45,9 +39,6 @@ class NameConverter:
     def __init__(self, drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts) -> None:
         self._drafts = drafts
         self._facts = facts
-        self._has_network_names = facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES)
-        # An older agent resolves only `aliases` for the containers on its node.
-        self._prefers_aliases = not self._has_network_names or facts.has_older_agents
         self._names = {
             service: _collect_names(draft) for service, draft in drafts.items() if draft.spec.get("discoverPorts")
         }
@@ -67,19 +58,11 @@ class NameConverter:
             for setting in name.settings:
                 setting.accept("no alias is needed, because the service is already reachable under this name")
         elif not is_network_name(name.text):
-            self._mark_unresolvable(draft, name, "it is not a valid host name", "")
-        elif self._can_be_alias(draft, name.text) and (is_in_all_networks or self._prefers_aliases):
+            self._report_invalid_name(draft, name)
+        elif is_in_all_networks and self._can_be_alias(draft, name.text):
             draft.add("aliases", name.text, *name.settings)
-            for setting in () if is_in_all_networks else name.settings:
-                setting.mark_different(
-                    f"the alias resolves in all networks of the service; to fix this, {UPGRADE_HINT}"
-                )
-        elif self._has_network_names:
-            self._add_network_name(draft, name)
         else:
-            self._mark_unresolvable(
-                draft, name, f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}", UPGRADE_HINT
-            )
+            self._add_network_name(draft, name)
 
     def _add_network_name(self, draft: ManifestDraft, name: _Name) -> None:
         if name.is_container_name:
@@ -90,7 +73,6 @@ class NameConverter:
             for network in self._list_manifest_networks(name.networks):
                 draft.add("networkNames.aliases", {"name": name.text, "network": network}, *name.settings)
         self._report_dotted_name(draft, name)
-        self._report_older_agents(name)
 
     def _list_manifest_networks(self, networks: list[ComposeSetting]) -> Iterator[str]:
         """Yield the entries of `networks` and `sharedNetworks` that correspond to a service's Compose networks."""
@@ -109,30 +91,15 @@ class NameConverter:
                 "nodes); to let all services reach the container directly, add the name to the service's `aliases`"
             )
 
-    def _report_older_agents(self, name: _Name) -> None:
-        for setting in name.settings if self._facts.has_older_agents else ():
-            setting.mark_different(
-                f"the name {name.text} resolves only on nodes whose agent has version "
-                f"{feature_gates.COMPOSE_NETWORK_FEATURES} or later"
-            )
-
     def _convert_link(self, draft: ManifestDraft, link: ComposeSetting) -> None:
         service, _, alias = link.value.partition(":")
         target, name = self._drafts.get(service), _Name(alias.lower(), [link])
         if target is None or not alias or name.text in (target.name, service.lower()):
             link.accept(f"{alias or service} resolves to service {service}")
         elif not is_network_name(name.text):
-            self._mark_unresolvable(target, name, "it is not a valid host name", "")
-        elif self._prefers_aliases and self._can_be_alias(target, name.text):
-            target.add("aliases", name.text)
-            link.mark_different(f"all services can resolve the alias {alias}; to fix this, {UPGRADE_HINT}")
-        elif self._has_network_names:
-            draft.put_entry("networkNames.links", name.text, target.name, link)
-            self._report_older_agents(name)
+            self._report_invalid_name(target, name)
         else:
-            self._mark_unresolvable(
-                target, name, f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}", UPGRADE_HINT
-            )
+            draft.put_entry("networkNames.links", name.text, target.name, link)
 
     def _can_be_alias(self, draft: ManifestDraft, text: str) -> bool:
         """Return whether a name can be an entry of `aliases`, which must be unique in the namespace."""
@@ -144,22 +111,21 @@ class NameConverter:
         aliases = draft.spec.get("aliases", ())
         return is_alias(text) and not is_shared and (text in aliases or len(aliases) < ALIASES_MAX)
 
-    def _mark_unresolvable(self, draft: ManifestDraft, name: _Name, cause: str, hint: str) -> None:
+    def _report_invalid_name(self, draft: ManifestDraft, name: _Name) -> None:
         """Report a name that cannot be resolved. A dotted alias is rejected if another service connects to it."""
         clients = [
             service
             for service, other in self._drafts.items()
             if other is not draft and references_host(other, name.text)
         ]
-        message = f"other services cannot resolve the name {name.text}, because {cause}"
-        alternative = f"{hint}, or " if hint else ""
+        message = f"other services cannot resolve the name {name.text}, because it is not a valid host name"
         for setting in name.settings:
             if clients and "." in name.text and setting.key != "hostname":
                 setting.reject(
-                    f"{message}; {alternative}change the host name `{name.text}` to `{draft.name}` in these services: "
+                    f"{message}; change the host name `{name.text}` to `{draft.name}` in these services: "
                     f"{', '.join(clients)}"
                 )
-            setting.mark_different(f"{message}; {alternative}connect to this service as {draft.name}")
+            setting.mark_different(f"{message}; connect to this service as {draft.name}")
 
 
 def list_declared_names(draft: ManifestDraft) -> Iterator[tuple[str, ComposeSetting | None, ComposeSetting | None]]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import posixpath
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BIND_MOUNTS_ANNOTATION, encode_annotation
 from cloudless.core.compose.convert.colocation.groups import assign_groups, find_groups
 from cloudless.core.compose.convert.colocation.pins import pin_to_gateways, pin_to_mounts
@@ -38,7 +37,7 @@ from cloudless.core.compose.convert.network_features.routed_ports import declare
 from cloudless.core.compose.convert.placement import convert_placement
 from cloudless.core.compose.convert.previews import adapt_to_preview
 from cloudless.core.compose.convert.resources import convert_resources
-from cloudless.core.compose.convert.safe_releases import apply_safe_releases
+from cloudless.core.compose.convert.safe_releases import convert_safe_releases
 from cloudless.core.compose.convert.secrets_and_configs import convert_secrets_and_configs, mark_unused_declarations
 from cloudless.core.compose.convert.sidecars import (
     allow_privileged_owners,
@@ -75,9 +74,8 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     """
     report, prerequisites = ConversionReport(project, facts.ignored), Prerequisites()
     root, namespace = report.root, facts.namespace or to_object_name(project.name)
-    # The file's `safeReleases` setting must not turn off the review of access restrictions.
     routers = RouterConverter(root["services"], facts, prerequisites)
-    facts = apply_safe_releases(root, facts)
+    safe_releases = convert_safe_releases(root, facts)
     mounts = MountConverter(root, facts, prerequisites)
     jobs, services = read_jobs(_omit_traefik(root["services"], routers.replaced), facts)
     drafts = _create_drafts(services)
@@ -87,8 +85,8 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         convert_container(draft)
         convert_resources(draft)
         convert_placement(draft, namespace)
-        convert_lifecycle(draft, facts, stack=stack)
-        convert_pre_start(draft, facts)
+        convert_lifecycle(draft, stack=stack, safe_releases=safe_releases)
+        convert_pre_start(draft)
         adapt_to_schedule(draft)
         if has_own_network(draft):
             convert_network(draft, facts)
@@ -107,14 +105,15 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
     for draft in drafts.values():
         convert_start_order(draft, drafts, prerequisites)
         convert_volumes_from(draft, drafts)
-        convert_sidecar(draft, drafts, facts, prerequisites)
-        convert_update_order(draft, facts)
+        convert_sidecar(draft, drafts, prerequisites)
+        convert_update_order(draft)
     groups, placement_warnings = find_groups(drafts, facts, stack=stack)
     pin_to_gateways(drafts, groups, facts)
-    placement_warnings += assign_groups(groups, drafts, facts)
+    placement_warnings += assign_groups(groups, drafts)
     reasons = {service: explain_placement(draft, groups, facts) for service, draft in drafts.items()}
     manifests = {
-        service: _build_manifest(draft, drafts, namespace, facts, prerequisites) for service, draft in drafts.items()
+        service: _build_manifest(draft, drafts, namespace, facts, prerequisites, safe_releases=safe_releases)
+        for service, draft in drafts.items()
     }
     for job in jobs:
         if job.image:
@@ -177,13 +176,15 @@ def _build_manifest(
     namespace: str,
     facts: DeploymentFacts,
     prerequisites: Prerequisites,
+    *,
+    safe_releases: bool,
 ) -> dict[str, Any]:
     annotations = convert_labels(draft)
-    if facts.safe_releases:
+    if safe_releases:
         draft.put("rollout.rollbackRelease", True)
     if draft.bound_paths and facts.bind_mounts is not None:
         annotations[BIND_MOUNTS_ANNOTATION] = encode_annotation(facts.bind_mounts.location)
-    if draft.inferred_hostname and facts.supports(feature_gates.STABLE_HOST_NAMES):
+    if draft.inferred_hostname:
         annotations[INFERRED_HOSTNAME_ANNOTATION] = draft.inferred_hostname
     report_minor_differences(draft)
     draft.overlay(omit_route_options(draft["x-cloudless"]))
@@ -203,7 +204,7 @@ def _build_manifest(
         for problem in error.problems:
             draft.service.report.reject_field(draft.service.key, problem.field, problem.message, problem.reason_code)
     else:
-        if facts.safe_releases:
+        if safe_releases:
             add_routed_defaults(draft, spec, drafts.values())
     for field in ("files", "ingress", "secrets", "volumes"):
         if draft.spec.get(field) is None:  # `x-cloudless` can set a list to null, but the planner iterates over it

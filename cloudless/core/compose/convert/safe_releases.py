@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.project import Project
 
 
-def apply_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> DeploymentFacts:
+def convert_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> bool:
+    """Return whether routed services are updated start-first and the cluster rolls back a failed release.
+
+    This is the default of every deployment. A conversion without a cluster adds these settings only on request.
+    """
     root["x-cloudless"]["confirmRisks"].accept("decides whether a risky change stops a deployment without a terminal")
     root["x-cloudless"]["cluster"].accept("refuses the project in other clusters")
     setting = root["x-cloudless"]["safeReleases"]
-    if setting.value and not facts.supports(feature_gates.SAFE_RELEASES):
-        setting.mark_different("this setting has no effect until you run `cloudless cluster upgrade --finish`")
-        return facts
     setting.accept("selects start-first updates and the automatic rollback of failed releases")
-    return replace(facts, safe_releases=bool(setting.value)) if setting else facts
+    return bool(setting.value) if setting else facts.nodes is not None
 
 
 def suggest_safe_releases(project: Project, facts: DeploymentFacts) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from posixpath import dirname
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, PathKind, Prerequisites, SecretOrConfig
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -38,18 +37,10 @@ def mark_unused_declarations(declarations: ComposeSetting, used: dict[str, Secre
 def _add_file(
     draft: ManifestDraft, field: str, item: dict[str, str], reference: ComposeSetting, facts: DeploymentFacts
 ) -> None:
-    if not facts.supports(feature_gates.FILE_PERMISSIONS):
-        draft.add(field, item, reference["source"], reference["target"])
-        _report_unsupported_permissions(reference)
-        return
     permissions = _convert_permissions(reference)
     declaration = reference.report.root[str(reference.path[2])][reference.value["source"]]
     # Docker Compose mounts the local file, so a script stays executable.
-    if (
-        declaration["file"].value in facts.programs
-        and not reference["mode"]
-        and facts.supports(feature_gates.EXECUTABLE_FILES)
-    ):
+    if declaration["file"].value in facts.programs and not reference["mode"]:
         permissions["mode"] = _EXECUTABLE_MODE
     added = draft.add(field, item | permissions, reference["source"], reference["target"])
     for key in _PERMISSION_KEYS:
@@ -72,18 +63,6 @@ def _convert_permissions(reference: ComposeSetting) -> dict[str, str]:
             f"{intended:04o} so that YAML does not parse it as decimal"
         )
     return {"mode": f"{intended or mode:04o}", **owners}
-
-
-def _report_unsupported_permissions(reference: ComposeSetting) -> None:
-    reason = (
-        "this setting is not applied until you run `cloudless cluster upgrade --finish` and then `compose up` again"
-    )
-    if reference["mode"] and _read_mode(reference["mode"]) & 0o111:
-        reference["mode"].reject(f"cannot make the file executable: {reason}")
-    for key in _PERMISSION_KEYS:
-        reference[key].mark_different(
-            f"{reason}; until then, the file may be world-readable in the container unless `user` is a numeric ID"
-        )
 
 
 def _read_mode(setting: ComposeSetting) -> int:

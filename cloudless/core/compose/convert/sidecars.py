@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites
+from cloudless.core.compose.convert.inputs_and_outputs import Prerequisites
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.network import NO_NETWORK
 from cloudless.core.identity.privileges import find_privileges
@@ -36,16 +35,14 @@ def has_own_network(draft: ManifestDraft) -> bool:
     return not is_joining(draft["network_mode"])
 
 
-def convert_sidecar(
-    draft: ManifestDraft, drafts: Mapping[str, ManifestDraft], facts: DeploymentFacts, prerequisites: Prerequisites
-) -> None:
+def convert_sidecar(draft: ManifestDraft, drafts: Mapping[str, ManifestDraft], prerequisites: Prerequisites) -> None:
     """Make a service a sidecar if it joins another service. Call this after converting its `depends_on`."""
     settings = [draft[key] for key in _NAMESPACES if is_joining(draft[key])]
     if not has_own_network(draft):
         _convert_network_keys(draft)
     for setting in settings:
         owner = _find_owner(setting, drafts)
-        if problem := _check_owner(draft, owner, facts):
+        if problem := _check_owner(draft, owner):
             setting.reject(problem)
         elif owner is not None:
             draft.put("sidecarOf.workload", owner.name)
@@ -100,15 +97,10 @@ def _find_owner(setting: ComposeSetting, drafts: Mapping[str, ManifestDraft]) ->
     return names.get(name)
 
 
-def _check_owner(draft: ManifestDraft, owner: ManifestDraft | None, facts: DeploymentFacts) -> str:
+def _check_owner(draft: ManifestDraft, owner: ManifestDraft | None) -> str:
     """Return why a service cannot be a sidecar of `owner`, or "" if it can."""
     if owner is None or owner is draft:
         return "must refer to another service that this project starts, as `service:NAME` or by its `container_name`"
-    if not facts.supports(feature_gates.SIDECARS):
-        return (
-            f"joining another service requires feature level {feature_gates.SIDECARS}; "
-            "run `cloudless cluster upgrade --finish`"
-        )
     if draft.spec.get("sidecarOf", {}).get("workload", owner.name) != owner.name:
         return "`network_mode`, `pid` and `ipc` must refer to the same service"
     if draft.spec.get("mode") == "PER_NODE":

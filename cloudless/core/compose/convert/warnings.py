@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.host_references import list_command_and_env_values
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 
@@ -35,10 +34,7 @@ def list_warnings(
             "add a network that is not internal to publish them"
         )
     if renamed := [f"{draft.name} to reach service {name}" for name, draft in drafts.items() if _is_renamed(draft)]:
-        yield (
-            f"other services must use the name {', '.join(renamed)}, because names with dots require "
-            f"feature level {feature_gates.COMPOSE_NETWORK_FEATURES}"
-        )
+        yield f"other services must use the name {', '.join(renamed)}"
     if new_volume_paths:
         yield (
             f"the data of {', '.join(new_volume_paths)} will be stored in the cluster; your local copy will not "

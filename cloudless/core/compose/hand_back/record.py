@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 
-from cloudless.core.feature_gates import HAND_BACK
 from cloudless.core.keys import Kind
 from cloudless.core.secrets import find_secret
 from cloudless.core.state import View
@@ -110,10 +109,8 @@ def build_handed_back_error(namespace: str, record: HandBackRecord) -> Conflict:
 
 
 def require_not_handed_back(view: View, namespace: str, *, allows_takeover: bool = False) -> None:
-    """The hint names the required version, because older clients also receive this error."""
     if (stored := find_secret(view, namespace, HAND_BACK_CONFIG, Kind.CONFIG)) is None:
         return
     record = decode_hand_back(namespace, stored.newest.sealed)
     if not (allows_takeover and record.is_imported):
-        error = build_handed_back_error(namespace, record)
-        raise Conflict(error.message, hint=f"use version {HAND_BACK} or later of the cloudless command: {error.hint}")
+        raise build_handed_back_error(namespace, record)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import read_annotation
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -66,8 +65,8 @@ def merge_records(record: ProjectRecord, deployment: ProjectRecord, services: Co
 def record_removal(record: ProjectRecord, name: str, removed: Sequence[AnyWorkload]) -> ProjectRecord:
     """Add the volumes and bind mounts of removed workloads to the metadata.
 
-    A later `down -v` then also finds the volumes of workloads that were deployed before release 0.4. After a rollback,
-    the bind mounts can differ from the project's recorded choice.
+    A later `down -v` then also finds the volumes that the stored metadata does not list. After a rollback, the bind
+    mounts can differ from the project's recorded choice.
     """
     services = [workload for workload in removed if ONE_OFF_ANNOTATION not in workload.record.annotations]
     mounted = {get_service_name(workload): read_annotation(workload.record.annotations) for workload in services}
@@ -92,13 +91,7 @@ def select_host_path_node(
     """
     if record.host_path_node:
         return record.host_path_node if record.host_path_node in nodes else ""
-    if (
-        record.name
-        or facts.deployed
-        or facts.volumes
-        or facts.nodes
-        or not facts.supports(feature_gates.COMPOSE_PLACEMENT)
-    ):
+    if record.name or facts.deployed or facts.volumes or facts.nodes:
         return ""
     return min(usable_memory_mb, key=lambda node: (-usable_memory_mb[node], node), default="")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from cloudless.core.compose.convert.inputs_and_outputs import Conversion, ServiceGroup
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.convert.placement import select_volumes
 
 NodesByService = Mapping[str, Sequence[str]]
@@ -39,21 +39,18 @@ def describe_separations(
         if len(located) > 1:
             listed = "; ".join(f"{', '.join(services)} on {node}" for node, services in sorted(located.items()))
             stored = {name: node for mounted in volumes.values() for name, node in mounted.items()}
-            fix = _suggest_fix(conversion, group, stored)
+            fix = _suggest_fix(conversion.namespace, stored)
             yield f"these services are on different nodes ({listed}), although {group.describe()}; {fix}"
 
 
-def _suggest_fix(conversion: Conversion, group: ServiceGroup, volumes: Mapping[str, str]) -> str:
+def _suggest_fix(namespace: str, volumes: Mapping[str, str]) -> str:
     nodes = sorted(volumes.values())
     if len(set(nodes)) > 1:
         target = max(nodes, key=nodes.count)
         # A move takes the other volumes of the placement group on the same node with it.
         by_node = {node: name for name, node in sorted(volumes.items(), reverse=True) if node != target}
-        commands = (f"`cloudless volume move {conversion.namespace}/{name} --to {target}`" for name in by_node.values())
+        commands = (f"`cloudless volume move {namespace}/{name} --to {target}`" for name in by_node.values())
         return f"each service stays with its data until you run {' and '.join(commands)}"
-    placement = conversion.manifests[group.services[0]]["spec"].get("placement")
-    if not isinstance(placement, dict) or placement.get("group") != group.name:
-        return "to bring them together, run `cloudless cluster upgrade --finish` and deploy the project again"
     return (
         "the cluster moves them to one node unless their placement, their host paths or a lack of capacity prevents "
         "it; run `cloudless compose ps` to check"

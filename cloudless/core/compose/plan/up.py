@@ -147,7 +147,7 @@ def plan_startup(
 
 
 def merge_into_apply(applies: Sequence[ApplyStep], plan: StartupPlan) -> tuple[tuple[ApplyStep, ...], StartupPlan]:
-    """Adapt the steps to a cluster that commits the restarts together with the apply (feature level 0.6).
+    """Adapt the steps to a transaction that commits the restarts together with the apply.
 
     A deferred service then does not have to be stopped, because its dependents never see its previous run.
     """

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.artifacts.kept_releases import RELEASES_MAX
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
@@ -36,10 +36,9 @@ from cloudless.core.model import (
 )
 from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.registry_images.rollbacks import reject_pulls
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
-from cloudless.core.state.releases import defaults_to_safe_releases, find_project, find_reverted, get_failed_workload
+from cloudless.core.state.cluster_view import View, record_unchanged
+from cloudless.core.state.releases import find_project, find_reverted, get_failed_workload
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 RESTART_WINDOW_MS = 30_000
@@ -115,7 +114,7 @@ def plan_deployment_release(
         created_at_ms=now_ms,
         created_by=actor,
         changes=list_changes({**deployed, **removed}, services) or changes,
-        source=source if has_reached(feature_level_of(view), feature_gates.RELEASE_SOURCES) else None,
+        source=source,
     )
     return add_release(view, namespace, services, summary, adoption, removed_orphans)
 
@@ -126,7 +125,7 @@ def find_deployed_source(view: View, namespace: str) -> ReleaseSource | None:
 
 
 def _inherit_source(view: View, namespace: str, *, is_up: bool) -> ReleaseSource | None:
-    """An edit or an image update keeps the deployed source. After `up` by an older client, the commit is unknown."""
+    """An edit or an image update keeps the deployed source. After an `up` without a source, the commit is unknown."""
     source = find_deployed_source(view, namespace)
     return replace(source, commit="", is_modified=False, ancestors=()) if source is not None and is_up else source
 
@@ -151,8 +150,6 @@ def require_no_later_release(view: View, namespace: str, number: int) -> None:
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
     """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back."""
-    if not has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES):
-        return False
     project = find_project(view, namespace)
     if (failed := find_reverted(project)) is None:
         has_failed = project is not None and project.releases[-1].status is ReleaseStatus.FAILED
@@ -179,9 +176,7 @@ def add_release(
 ) -> HistoryUpdate:
     """Append a release with the next number, and remove the releases that are no longer retained."""
     project = adoption.project if adoption is not None else find_project(view, namespace)
-    project = project or ComposeProjectRecord(
-        namespace=namespace, safe_releases=defaults_to_safe_releases(view, namespace)
-    )
+    project = project or ComposeProjectRecord(namespace=namespace)
     earlier, name = list(project.releases), _find_name(services) or project.name
     number = earlier[-1].number + 1 if earlier else 1
     if earlier:
@@ -199,7 +194,7 @@ def add_release(
     retained = _select_retained([*earlier, replace(summary, number=number)])
     numbers = {release.number for release in retained}
     return HistoryUpdate(
-        replace(project, name=name, releases=retained),
+        replace(project, name=name, releases=retained, safe_releases=True),
         (_build_release(namespace, number, services), *(adoption.added if adoption is not None else ())),
         tuple(release.number for release in project.releases if release.number not in numbers),
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import is_stopped, map_released
 from cloudless.core.model import (
@@ -14,9 +14,8 @@ from cloudless.core.model import (
     ReleaseSummary,
 )
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
 
@@ -47,8 +46,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     for state in running:
         if failure := state.find_failure():
             reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
-            if has_reached(feature_level_of(view), feature_gates.SAFE_RELEASES):
-                summary = replace(summary, failed_workload=state.record.name)
+            summary = replace(summary, failed_workload=state.record.name)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
     # Stopping a broken service or scaling it to 0 must not make its release healthy.
     changed = {change.service for change in summary.changes}

@@ -77,7 +77,7 @@ def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[Risk]:
     """Detect volumes whose key in the Compose file appears to have been renamed, which would give the service an empty
     volume.
 
-    Releases before 0.4 did not record `name:`, so a renamed key looks the same as a renamed volume.
+    If the stored metadata has no `name:` for a claim, a renamed key looks the same as a renamed volume.
     """
     record, deployed = inputs.record, inputs.observed
     created = [name for name in _list_created(inputs) if name in list_custom_names(inputs.desired.project).values()]

@@ -63,8 +63,9 @@ def test_a_coordinator_that_would_leave_a_preview_public_stops_up(
     compose, cluster, coordinator, version, with_data, code
 ):
     record = {"namespace": "shop--pr-1", "project": "shop", "name": "pr-1", "with_data": with_data}
-    status = {"feature_level": "0.7", "version": "0.15.0", "coordinators": [{"record": {"version": version}}]}
+    status = {"feature_level": "0.14", "version": "0.15.0", "coordinators": [{"record": {"version": version}}]}
     coordinator.answer(rpc.GET_STATUS, rpc.GET_STATUS.response(**status))
+    coordinator.answer(rpc.LIST_RELEASES, rpc.LIST_RELEASES.response())
     coordinator.answer(rpc.PREPARE_PREVIEW, rpc.PREPARE_PREVIEW.response(preview=record))
     coordinator.answer(rpc.LIST_PREVIEWS, rpc.LIST_PREVIEWS.response(settings=[{"project": "shop"}]))
     write({"web": {"image": "x"}})

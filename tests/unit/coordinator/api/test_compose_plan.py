@@ -120,7 +120,7 @@ async def coordinator(tmp_path, monkeypatch):
 
     monkeypatch.setattr(handler, "convert_in_subprocess", convert)
     async with serving(tmp_path / "coordinator") as service:
-        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.5"))
+        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.15"))
         await service.cluster.replica.linearize(timeout_s=DEADLINE_S)
         yield Coordinator(service)
 

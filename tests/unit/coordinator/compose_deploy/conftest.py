@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.adapters.manifest_reader import compose_process, compose_worker
 from cloudless.adapters.yaml_documents import dump_yaml
 from cloudless.coordinator.api.compose_deploy import handler
@@ -25,6 +26,7 @@ from cloudless.core.compose.project_record import RECORD_CONFIG, encode_record
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import ArtifactHolder, ArtifactRecord, ArtifactVersion, ClusterRecord, VolumeRecord
 from cloudless.core.secrets import find_secret
+from cloudless.core.versions import level_of
 from cloudless.rpc.v1 import compose_pb2 as pb
 from cloudless.rpc.v1.edit_pb2 import EditWorkloadRequest
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetSecretRequest
@@ -88,9 +90,6 @@ class Shop:
         await self.service.cluster.put(key, record)
         await self.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
 
-    async def set_level(self, level):
-        await self.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
-
     async def add_volume(self, name):
         await self.put(keys.volume("shop", name), VolumeRecord(namespace="shop", name=name, id=name, node_id="n1"))
 
@@ -125,6 +124,6 @@ async def shop(tmp_path, monkeypatch):
     monkeypatch.setattr(compose_process, "_send", send)
     async with serving(tmp_path / "coordinator") as service:
         shop = Shop(service)
-        await shop.set_level("0.11")
+        await shop.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         yield shop
         set_current_caller(None)

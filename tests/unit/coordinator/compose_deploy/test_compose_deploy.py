@@ -189,9 +189,6 @@ async def test_invalid_requests_are_rejected(shop):
         await shop.send(SHOP, ENV)
     with pytest.raises(TooLarge):
         await shop.plan("#" * 300_000)
-    await shop.set_level("0.10")
-    with pytest.raises(Conflict, match="feature level"):
-        await shop.plan(SHOP, ENV)
 
 
 async def test_unmounting_a_volume_needs_a_confirmation(shop):

@@ -6,7 +6,6 @@ WEB = "services: {web: {image: 'web:1', pull_policy: always}}"
 
 
 async def test_a_missing_image_is_a_problem_and_a_moved_tag_is_a_release(shop):
-    await shop.set_level("0.12")
     await shop.push(ArtifactKind.IMAGE, "other:1", "v1")  # This adds a node.
     shop.images.registry = {}
     assert "cannot pull image web:1" in (await shop.plan(WEB)).plan.problems[0].message

@@ -23,7 +23,6 @@ FILE = "services: {db: {image: x, restart: always, environment: [POSTGRES_PASSWO
 
 @pytest.fixture(autouse=True)
 async def releases(shop):
-    await shop.set_level("0.13")
     await shop.deploy(FILE, "PW=hunter1")
     return ReleaseHandlers(SimpleNamespace(access=shop.service.access))
 
@@ -54,7 +53,7 @@ async def test_a_file_for_another_cluster_is_refused(shop):
 
 @pytest.mark.parametrize(("is_drill", "own", "other"), [(True, "-drill", ""), (False, "", "-drill")])
 async def test_a_cluster_and_its_drill_refuse_the_files_of_each_other(shop, is_drill, own, other):
-    await shop.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.13", drill=is_drill))
+    await shop.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.15", drill=is_drill))
     (problem,) = (await shop.plan(FILE, f"PW=a\nCLOUDLESS_CLUSTER_ID={CLUSTER_ID}{other}")).plan.problems
     assert problem.message.endswith(f" {CLUSTER_ID}{own}")
     assert not (await shop.plan(FILE, f"PW=a\nCLOUDLESS_CLUSTER_ID={CLUSTER_ID}{own}")).plan.problems
@@ -76,18 +75,12 @@ async def test_an_apply_does_not_pin_the_upload_of_another_deployment(shop):
     assert (await apply(shop, "a", if_newest_digests=["b" * 64])).release == 2
 
 
-async def test_edits_and_rollbacks_keep_a_commit_but_an_older_client_does_not(shop, releases):
+async def test_edits_and_rollbacks_keep_a_commit_but_an_up_without_a_source_does_not(shop, releases):
     await apply(shop, "a", compose={}, source={"commit": "abc"})
     await apply(shop, "b")
     await apply(shop, "c", compose={})
     await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop", number=2), context())
     assert list_commits(shop) == ["", "abc", "abc", "", "abc"]
-
-
-async def test_no_source_is_stored_before_the_upgrade_is_finished(shop):
-    await shop.set_level("0.12")
-    await apply(shop, "a", compose={}, source={"commit": "abc"})
-    assert list_commits(shop)[-1] is None
 
 
 @pytest.mark.parametrize(("role", "password"), [(Role.OPERATOR, "hunter1"), (Role.VIEWER, "[redacted]")])
@@ -111,7 +104,7 @@ async def test_a_handed_back_project_is_not_deployed_or_rolled_back(shop, releas
         await releases.RestoreRelease(RestoreReleaseRequest(namespace="shop"), context())
     with pytest.raises(Conflict, match="handed back") as refusal:
         await shop.workloads.ScaleWorkload(ScaleWorkloadRequest(namespace="shop", name="db", replicas=2), context())
-    assert "version 0.14 or later" in refusal.value.hint
+    assert "compose up --no-take-over" in refusal.value.hint
     runs = RunHandlers(SimpleNamespace(access=shop.service.access))
     with pytest.raises(Conflict, match="handed back"):
         await runs.StartRun(StartRunRequest(namespace="shop", name="db"), context())

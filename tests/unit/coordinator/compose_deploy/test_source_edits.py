@@ -25,7 +25,6 @@ ROUTED = ("expose: ['3000']", "x-cloudless: {ingress: [a.example.com]}")
 
 
 async def deploy(shop, *settings, top=""):
-    await shop.set_level("0.12")
     await shop.deploy(FILE + "".join(f"    {line}\n" for line in settings) + top, ENV, confirmed=True)
 
 
@@ -210,9 +209,6 @@ async def test_a_stop_keeps_the_replicas_and_a_start_includes_the_dependencies(s
     await shop.edit("web", running=False)
     assert stays_stopped(shop["web"])
     assert as_started(shop["web"]).spec.replicas == 3
-    await shop.set_level("0.11")
-    with pytest.raises(Conflict, match="feature level"):
-        await shop.edit("web", running=True)
 
 
 @pytest.mark.parametrize(
@@ -224,7 +220,6 @@ async def test_a_stop_keeps_the_replicas_and_a_start_includes_the_dependencies(s
 )
 async def test_a_second_domain_gets_the_error_page_of_the_first(shop, settings):
     text = FILE + "".join(f"    {line}\n" for line in (ROUTED[0], *settings))
-    await shop.set_level("0.14")
     await shop.deploy(text + "configs: {page: {content: '<p>first</p>'}}\n", ENV, confirmed=True)
     _, source = await edit_and_redeploy(shop, route={"action": "ADD", "host": "b.test", "port": "3000"})
     await shop.deploy(source.compose_file.replace("<p>first", "<p>second"), source.env_file)
@@ -234,7 +229,6 @@ async def test_a_second_domain_gets_the_error_page_of_the_first(shop, settings):
 
 async def test_a_deployment_without_files_cannot_read_an_error_page(shop, tmp_path):
     (path := tmp_path / "error.html").write_text("<p>on the coordinator</p>")
-    await shop.set_level("0.14")
     planned = await shop.plan(
         FILE + f"    {ROUTED[0]}\n    x-cloudless: {{errorPage: {path}, ingress: [a.test]}}\n", ENV
     )

@@ -42,21 +42,32 @@ async def set_features(shop, features):
 
 
 @asynccontextmanager
-async def run_cluster(directory, level="0.12"):
-    async with run_shop(directory, level) as shop:
-        # The simulated node does not prefetch images, which agents do since 0.8.
+async def run_unpinned(directory):
+    """Run a cluster that stores services without registry digests, until the test enters `pinning`."""
+    async with run_shop(directory) as shop:
+        # The simulated node does not prefetch images.
         await set_features(shop, sorted(set(FIELD_FEATURES) - {field_feature_of("0.8")}))
         shop.images = FakeNodeImages({TAG: OLD})
-        resolver = ImageResolver(shop.access, shop.images)
-        shop.parts = SimpleNamespace(
-            access=shop.access, read_manifests=parse_inline, planner=None, image_resolver=resolver
-        )
-        shop.workloads = WorkloadHandlers(shop.access, resolver=resolver)
-        shop.rollouts = RolloutHandlers(shop.access, resolver=resolver)
-        adopter = DigestAdopter(shop.cluster.replica, shop.cluster.committer, shop.images, CLOCK)
-        controller = ImageDigestController(shop.cluster.replica, CLOCK, lambda _: adopter)
-        async with running(controller.run(1, shop.cluster.committer)):
-            yield shop
+        yield shop
+
+
+@asynccontextmanager
+async def pinning(shop):
+    """Resolve the tags of new deployments, and adopt the digests of running tasks."""
+    resolver = ImageResolver(shop.access, shop.images)
+    shop.parts = SimpleNamespace(access=shop.access, read_manifests=parse_inline, planner=None, image_resolver=resolver)
+    shop.workloads = WorkloadHandlers(shop.access, resolver=resolver)
+    shop.rollouts = RolloutHandlers(shop.access, resolver=resolver)
+    adopter = DigestAdopter(shop.cluster.replica, shop.cluster.committer, shop.images, CLOCK)
+    controller = ImageDigestController(shop.cluster.replica, CLOCK, lambda _: adopter)
+    async with running(controller.run(1, shop.cluster.committer)):
+        yield
+
+
+@asynccontextmanager
+async def run_cluster(directory):
+    async with run_unpinned(directory) as shop, pinning(shop):
+        yield shop
 
 
 async def resolve(shop, *manifests, pull="policy"):

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
+from cloudless import __version__
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
@@ -36,6 +37,7 @@ from cloudless.core.model import (
     TaskState,
 )
 from cloudless.core.state.releases import find_project
+from cloudless.core.versions import level_of
 from cloudless.ports import Delete, Txn
 from cloudless.rpc.v1 import release_pb2, secret_pb2, workload_pb2
 from tests.harness.builders import build_node
@@ -88,6 +90,12 @@ class Shop:
 
     async def set_level(self, level):
         await self.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
+
+    async def delete_history(self):
+        """Leave the services without a project record, as in the data of a cluster that stored no releases."""
+        for number in self.list_statuses():
+            await self.delete_key(keys.release("shop", number))
+        await self.delete_key(keys.project("shop"))
 
     async def push(self, digest, name="app:1", kind=ArtifactKind.IMAGE):
         stored = find_artifact(self.view, "shop", kind, name)
@@ -199,10 +207,10 @@ class Shop:
 
 
 @asynccontextmanager
-async def run_shop(directory, level="0.6"):
+async def run_shop(directory):
     async with serving_identity(directory) as service:
         shop, cluster = Shop(service), service.cluster
-        await shop.set_level(level)
+        await shop.set_level(level_of(__version__))
         service.access.clock = CLOCK  # The leader compares the timestamps of workloads with its own clock.
         await cluster.put(keys.node_info("n1"), build_node("n1", agent_id="a1"))
         await cluster.set_reachable("n1", True)

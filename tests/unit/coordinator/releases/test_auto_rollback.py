@@ -8,8 +8,9 @@ from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.standbys.pending_releases import list_pending_releases
-from cloudless.core.state.releases import defaults_to_safe_releases
+from cloudless.core.state.releases import find_project
 from cloudless.rpc.v1 import workload_pb2
+from cloudless.rpc.v1.release_pb2 import ListReleasesRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
@@ -41,7 +42,7 @@ def list_problems(shop):
 )
 @virtually
 async def test_a_failed_release_is_rolled_back_promptly_and_as_a_whole(tmp_path, mode, spec, reason):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", 1, "serve", **spec), service("worker"))
         await shop.up(service("web", 2, mode, **spec), service("worker", 2), service("added", 2), wait_s=15)
         assert map_versions(shop) == {"web": 1, "worker": 1}
@@ -56,7 +57,7 @@ async def test_a_failed_release_is_rolled_back_promptly_and_as_a_whole(tmp_path,
 
 @virtually
 async def test_deploying_the_reverted_files_ends_the_warning_without_a_restart(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("db"))
         await shop.up(service("web", 2, "crash"))
         shop.started.clear()
@@ -68,7 +69,7 @@ async def test_deploying_the_reverted_files_ends_the_warning_without_a_restart(t
 
 @virtually
 async def test_a_first_deployment_and_its_corrections_stay_in_place(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", 1, "crash"))
         await shop.up(service("web", 2, "crash"), wait_s=700)
         assert shop.list_statuses() == {1: "FAILED", 2: "FAILED"}
@@ -77,7 +78,7 @@ async def test_a_first_deployment_and_its_corrections_stay_in_place(tmp_path):
 
 @virtually
 async def test_a_release_that_has_become_healthy_is_not_rolled_back(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"))
         await shop.up(service("web", 2))
         await report(shop, "web", 700, state=TaskState.BACKOFF, retries=9)
@@ -86,7 +87,7 @@ async def test_a_release_that_has_become_healthy_is_not_rolled_back(tmp_path):
 
 @virtually
 async def test_a_broken_service_neither_blocks_nor_exposes_the_releases_of_other_services(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("reports", 1, "crash"))
         await shop.up(service("web", 2))
         await shop.up(service("web", 3, "crash"))
@@ -96,7 +97,7 @@ async def test_a_broken_service_neither_blocks_nor_exposes_the_releases_of_other
 
 @virtually
 async def test_the_failure_action_pause_leaves_the_release_to_the_user(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("worker"))
         await shop.up(service("web", 2, "crash", {"autoRollback": False}), service("worker", 2), wait_s=700)
         assert map_versions(shop) == {"worker": 2}
@@ -106,7 +107,7 @@ async def test_the_failure_action_pause_leaves_the_release_to_the_user(tmp_path)
 
 @virtually
 async def test_a_service_that_became_healthy_on_a_volume_stays_with_its_new_dependencies(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", **UPLOADS), service("worker"))
         web = service("web", 2, after=[{"workload": "cache", "condition": "STARTED"}], **UPLOADS)
         await shop.up(web, service("cache", 2), service("worker", 2, "crash", after=[{"workload": "web"}]))
@@ -119,7 +120,7 @@ async def test_a_service_that_became_healthy_on_a_volume_stays_with_its_new_depe
 
 @virtually
 async def test_a_version_that_became_healthy_in_an_interrupted_release_is_not_downgraded(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", **UPLOADS), service("worker"))
         await shop.up(service("web", 2, **UPLOADS), service("worker", 2, "slow"))
         await shop.up(service("web", 3, "crash", **UPLOADS))
@@ -130,7 +131,7 @@ async def test_a_version_that_became_healthy_in_an_interrupted_release_is_not_do
 @pytest.mark.parametrize("image", ["postgres", "custom"])
 @virtually
 async def test_a_database_that_has_started_with_a_new_image_is_never_downgraded(tmp_path, image):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("db", image=f"{image}:16", volumes=mount("data")), service("web"))
         if image == "custom":
             (volume_id,) = (id for task in shop.view.tasks.values() for id in task.desired.volume_ids.values())
@@ -145,7 +146,7 @@ async def test_a_database_that_has_started_with_a_new_image_is_never_downgraded(
 
 @virtually
 async def test_a_database_that_fails_on_a_new_setting_is_rolled_back(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("db", image="postgres:16", volumes=mount("data")))
         await shop.up(service("db", 2, "crash", image="postgres:16", volumes=mount("data")))
         assert map_versions(shop) == {"db": 1}
@@ -155,7 +156,7 @@ async def test_a_database_that_fails_on_a_new_setting_is_rolled_back(tmp_path):
 @pytest.mark.parametrize("after", [AFTER_MIGRATION, []])
 @virtually
 async def test_a_migration_is_never_interrupted_or_repeated(tmp_path, after):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web", after=after), service("worker"))
         await shop.up(service("migrate", 2, "serve", **JOB), service("worker", 2, "fail"), wait_s=1000)
         assert map_versions(shop) == {"migrate": 2, "web": 1}
@@ -167,7 +168,7 @@ async def test_a_migration_is_never_interrupted_or_repeated(tmp_path, after):
 
 @virtually
 async def test_a_failed_migration_does_not_disturb_the_services_that_wait_for_it(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web", after=AFTER_MIGRATION))
         await shop.up(service("migrate", 2, "fail", **JOB), service("web", 2, after=AFTER_MIGRATION))
         assert shop.list_statuses() == ROLLED_BACK
@@ -178,7 +179,7 @@ async def test_a_failed_migration_does_not_disturb_the_services_that_wait_for_it
 @pytest.mark.parametrize("recovers", [False, True])
 @virtually
 async def test_an_unready_task_with_a_volume_has_until_the_progress_deadline(tmp_path, recovers):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", **UPLOADS))
         await shop.up(service("web", 2, "unhealthy", **UPLOADS), wait_s=580)
         assert map_versions(shop) == {"web": 2}
@@ -188,7 +189,7 @@ async def test_an_unready_task_with_a_volume_has_until_the_progress_deadline(tmp
 
 @virtually
 async def test_crashes_are_tolerated_until_a_restarted_database_is_available(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("cache", image="redis:7"), service("web"))
         await shop.up(service("cache", 2, "slow", image="redis:7"), service("web", 2, "crash"))
         await report(shop, "cache", 70, state=TaskState.RUNNING, started_at_ms=CLOCK.wall_ms())
@@ -200,7 +201,7 @@ async def test_crashes_are_tolerated_until_a_restarted_database_is_available(tmp
 @pytest.mark.extended
 @virtually
 async def test_a_new_service_that_never_starts_fails_the_release_at_the_deadline(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"))
         await shop.up(service("web", 2), service("added", 2, "slow"), wait_s=590)
         assert map_versions(shop) == {"web": 2}
@@ -210,7 +211,7 @@ async def test_a_new_service_that_never_starts_fails_the_release_at_the_deadline
 
 @virtually
 async def test_a_service_is_not_moved_to_another_volume_without_a_confirmation(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", volumes=mount("old")))
         await shop.up(service("web", 2, "crash", volumes=mount("new")), wait_s=700)
         assert shop.get_record("web").spec.volumes[0].claim == "new"
@@ -221,7 +222,7 @@ async def test_a_service_is_not_moved_to_another_volume_without_a_confirmation(t
 @pytest.mark.parametrize("action", ["scale", "remove"])
 @virtually
 async def test_a_rollback_does_not_undo_what_a_user_did_during_the_release(tmp_path, action):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("worker"))
         await shop.up(service("web", 2, "slow"), service("worker", 2))
         await (shop.scale("worker", 0) if action == "scale" else shop.remove("worker"))
@@ -232,7 +233,7 @@ async def test_a_rollback_does_not_undo_what_a_user_did_during_the_release(tmp_p
 
 @virtually
 async def test_a_blocked_rollback_is_reported_and_retried(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", aliases=["www"], discoverPorts=True))
         await shop.up(service("web", 2, "slow"))
         await shop.apply({**build_manifest("www", replicas=0), "metadata": {"name": "www", "namespace": "shop"}})
@@ -242,21 +243,25 @@ async def test_a_blocked_rollback_is_reported_and_retried(tmp_path):
         assert shop.list_statuses() == ROLLED_BACK
 
 
-@pytest.mark.parametrize(("level", "expected"), [("0.4", False), ("0.11", False), ("0.12", True)])
 @virtually
-async def test_the_level_of_the_first_deployment_selects_the_defaults(tmp_path, level, expected):
-    async with run_shop(tmp_path, level) as shop:
-        await shop.apply(build_manifest("web"))
-        await shop.set_level("0.12")
-        assert defaults_to_safe_releases(shop.view, "shop") is expected
-        await shop.up(build_manifest("web", env={"MODE": "crash"}))
-        assert defaults_to_safe_releases(shop.view, "shop") is expected
-        assert len(shop.list_statuses()) == 2
+async def test_a_project_without_safe_releases_gets_them_with_its_next_deployment(tmp_path):
+    async def read_default():
+        return (await shop.releases.ListReleases(ListReleasesRequest(namespace="shop"), context())).safe_releases
+
+    async with run_shop(tmp_path) as shop:
+        assert await read_default()
+        await shop.up(service("web", rollout={"rollbackRelease": False}))
+        await shop.put(keys.project("shop"), replace(find_project(shop.view, "shop"), safe_releases=False))
+        assert await read_default()
+        await shop.up(service("web", 2, "crash"))
+        assert (shop.list_statuses(), map_versions(shop)) == (ROLLED_BACK, {"web": 1})
+        assert not shop.get_record("web").spec.rollout.rollback_release
+        assert find_project(shop.view, "shop").safe_releases
 
 
 @virtually
 async def test_a_release_that_was_rolled_back_gets_another_attempt(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("worker", 1, "serve", **JOB))
         for _ in range(2):
             await shop.up(service("worker", 2, "fail", **JOB))
@@ -265,7 +270,7 @@ async def test_a_release_that_was_rolled_back_gets_another_attempt(tmp_path):
 
 @virtually
 async def test_the_plan_of_a_rollback_says_that_its_target_has_failed(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"))
         await shop.up(service("web", 2, "crash"))
         plan = await shop.roll_back(number=2, dry_run=True)
@@ -275,7 +280,7 @@ async def test_the_plan_of_a_rollback_says_that_its_target_has_failed(tmp_path):
 @pytest.mark.parametrize("job_version", [1, 2])
 @virtually
 async def test_a_release_whose_snapshot_fails_is_rolled_back_before_its_migration(tmp_path, job_version):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web", after=AFTER_MIGRATION))
         volume = VolumeRecord(namespace="shop", name="db", id="v", node_id="n1", protection=VolumeProtection())
         await shop.put(keys.volume("shop", "db"), volume)

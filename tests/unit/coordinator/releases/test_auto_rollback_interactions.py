@@ -27,7 +27,7 @@ def get_state(shop):
 @pytest.mark.parametrize(("mode", "spec"), [("serve", JOB), ("unhealthy", UPLOADS)])
 @virtually
 async def test_a_migration_on_an_unreachable_node_still_delays_the_rollback(tmp_path, mode, spec):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **spec), service("worker", 1, "serve", **JOB))
         await shop.up(service("migrate", 2, mode, **spec), service("worker", 2, "fail", **JOB))
         await shop.cluster.set_reachable("n1", False)
@@ -37,7 +37,7 @@ async def test_a_migration_on_an_unreachable_node_still_delays_the_rollback(tmp_
 
 @virtually
 async def test_a_database_on_an_unreachable_node_may_have_started(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(database(16))
         build_report = shop._build_report
         shop._build_report = lambda task: replace(build_report(task), started_at_ms=0)
@@ -49,7 +49,7 @@ async def test_a_database_on_an_unreachable_node_may_have_started(tmp_path):
 
 @virtually
 async def test_a_database_that_the_user_has_downgraded_is_not_upgraded_again(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(database(16), service("web"))
         await shop.up(database(17, "crash"))
         await shop.up(database(16), service("web", 2, "fail"))
@@ -58,7 +58,7 @@ async def test_a_database_that_the_user_has_downgraded_is_not_upgraded_again(tmp
 
 @virtually
 async def test_a_new_service_that_may_be_a_migration_keeps_running(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"))
         await shop.up(service("web", 2, "crash"), service("migrate", 2, "serve", **JOB))
         assert map_versions(shop) == {"web": 1, "migrate": 2}
@@ -66,7 +66,7 @@ async def test_a_new_service_that_may_be_a_migration_keeps_running(tmp_path):
 
 @virtually
 async def test_the_old_migration_does_not_run_after_the_new_migration_has_failed(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web", after=AFTER_MIGRATION))
         await shop.up(service("migrate", 2, "fail", **JOB), service("web", 2, after=AFTER_MIGRATION), wait_s=1000)
         assert (shop.started.count("migrate"), shop.list_statuses()[3]) == (2, "HEALTHY")
@@ -75,7 +75,7 @@ async def test_the_old_migration_does_not_run_after_the_new_migration_has_failed
 @pytest.mark.extended
 @virtually
 async def test_a_job_that_never_starts_delays_the_rollback_only_until_the_deadline(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web"))
         await shop.up(service("migrate", 2, "slow", **JOB), service("web", 2, "crash"), wait_s=700)
         assert map_versions(shop) == {"web": 1}
@@ -85,7 +85,7 @@ async def test_a_job_that_never_starts_delays_the_rollback_only_until_the_deadli
 @pytest.mark.parametrize("is_hook", [False, True])
 @virtually
 async def test_a_crashing_service_gets_another_attempt_after_a_long_migration(tmp_path, is_hook):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         spec = {"preDeploy": [{"command": ["migrate"], "timeout": "1h"}]} if is_hook else JOB
         await shop.up(service("app", **spec), service("worker"))
         await shop.up(service("app", 2, "serve", **spec), service("worker", 2, "crash"), wait_s=900)
@@ -100,7 +100,7 @@ async def test_a_crashing_service_gets_another_attempt_after_a_long_migration(tm
 @pytest.mark.extended
 @virtually
 async def test_crashes_during_an_outage_of_an_unchanged_database_are_tolerated_until_the_deadline(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(database(16), service("web"))
         await report(shop, "db", state=TaskState.STARTING)
         await shop.up(service("web", 2, "crash"))
@@ -111,7 +111,7 @@ async def test_crashes_during_an_outage_of_an_unchanged_database_are_tolerated_u
 
 @virtually
 async def test_only_the_changes_of_the_failed_command_are_rolled_back(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(*map(service, ("web", "scaled", "removed-before", "removed-during", "orphan")))
         await shop.scale("scaled", 0)
         await shop.remove("removed-before", "orphan")
@@ -123,7 +123,7 @@ async def test_only_the_changes_of_the_failed_command_are_rolled_back(tmp_path):
 
 @virtually
 async def test_a_paused_release_is_not_left_to_the_client_while_it_may_be_migrating(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", **UPLOADS))
         await shop.up(service("web", 2, "unhealthy", {"autoRollback": False}, **UPLOADS))
         assert get_state(shop) == "WAITING"
@@ -131,7 +131,7 @@ async def test_a_paused_release_is_not_left_to_the_client_while_it_may_be_migrat
 
 @virtually
 async def test_a_release_that_waits_for_a_stopped_service_fails_at_the_deadline(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("api"))
         await shop.scale("api", 0)
         await shop.up(service("web", 2, after=[{"workload": "api"}]), wait_s=700)
@@ -141,7 +141,7 @@ async def test_a_release_that_waits_for_a_stopped_service_fails_at_the_deadline(
 
 @virtually
 async def test_the_restarts_of_one_command_are_released_and_rolled_back_together(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("worker"))
         await shop.push("v2")
         for name in ("web", "worker"):
@@ -167,7 +167,7 @@ async def test_a_rollback_conflicts_with_a_migration_that_starts_after_its_plan(
         return planner.Decision(project.releases[-1])
 
     monkeypatch.setattr("cloudless.coordinator.controllers.compose_projects.plan_auto_rollback", withhold_rollback)
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"), service("migrate", **JOB))
         migration = service("migrate", 2, "serve", placement={"nodeSelector": {"disk": "ssd"}}, **JOB)
         await shop.up(service("web", 2, "fail", **JOB), migration)

@@ -29,8 +29,8 @@ WEB = build_manifest("web", env=ENV)
 
 
 @asynccontextmanager
-async def deploy(directory, manifest=WEB, level="0.11"):
-    async with run_shop(directory, level) as shop:
+async def deploy(directory, manifest=WEB):
+    async with run_shop(directory) as shop:
         resolver = ImageResolver(shop.access, FakeNodeImages())
         shop.edits = EditHandlers(
             SimpleNamespace(access=shop.access, planner=RequestPlanner(), image_resolver=resolver)
@@ -201,13 +201,6 @@ async def test_an_invalid_annotation_is_ignored(tmp_path, text):
     manifest["metadata"]["annotations"][EDITS_ANNOTATION] = text
     async with deploy(tmp_path, manifest) as shop:
         assert await list_overwritten(shop) == {}
-
-
-@virtually
-async def test_edits_are_not_recorded_before_the_upgrade_is_finished(tmp_path):
-    async with deploy(tmp_path, level="0.10") as shop:
-        assert (await edit(shop, replicas=2)).release == 2
-        assert EDITS_ANNOTATION not in shop.get_record("web").annotations
 
 
 @virtually

@@ -38,7 +38,7 @@ async def list_served_pages(shop):
 
 @virtually
 async def test_a_rollback_restores_the_page_and_no_change_restarts_a_task(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(build_web())
         await shop.up(build_web(errorPage=await store(shop, b"<p>first</p>")))
         await shop.up(build_web(errorPage=await store(shop, b"<p>second</p>"), holdTimeout="5s"))
@@ -51,7 +51,7 @@ async def test_a_rollback_restores_the_page_and_no_change_restarts_a_task(tmp_pa
 
 @virtually
 async def test_a_page_is_deleted_with_its_last_release(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(build_web(errorPage=await store(shop, b"<p>named</p>", "named")))
         numbers = [0, 1, 2, 1, *range(3, RELEASES_MAX)]  # The releases with the first two numbers expire.
         for number in [*numbers, 2]:
@@ -65,7 +65,7 @@ async def test_a_page_is_deleted_with_its_last_release(tmp_path):
 
 @virtually
 async def test_only_a_dry_run_accepts_a_page_before_its_upload(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(build_web())
         manifest = build_web(errorPage=derive_config_name(b"<p>new</p>"))
         (result,) = (await shop.apply(manifest, dry_run=True)).results
@@ -76,7 +76,7 @@ async def test_only_a_dry_run_accepts_a_page_before_its_upload(tmp_path):
 
 @virtually
 async def test_a_named_config_stays_a_valid_page_while_a_route_uses_it(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         with pytest.raises(InvalidSpec, match="config page does not exist"):
             await shop.up(build_web(errorPage="page"))
         await store(shop, b"KEY=value", "page")
@@ -97,19 +97,9 @@ async def test_a_named_config_stays_a_valid_page_while_a_route_uses_it(tmp_path)
             await shop.roll_back()
 
 
-@pytest.mark.parametrize("options", [{"holdTimeout": 0}, {"errorPage": "page"}])
-@virtually
-async def test_the_options_need_their_feature_level(tmp_path, options):
-    async with run_shop(tmp_path, "0.13") as shop:
-        await store(shop, b"<p>page</p>", "page")
-        await shop.up(build_web(holdTimeout="30s"))
-        with pytest.raises(InvalidSpec, match=rf"ingress\[0\].{next(iter(options))}.*0\.14"):
-            await shop.up(build_web(**options))
-
-
 @virtually
 async def test_the_source_of_a_page_is_listed_as_a_change_of_the_routes(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(build_web())
         before = shop.get_record("web")
         name = await store(shop, b"<p>first</p>")

@@ -57,7 +57,7 @@ def map_folders(shop):
 @virtually
 async def test_a_typo_is_rolled_back_without_waiting(tmp_path, folder, symptom):
     web = service("web", volumes=[*mount_folder(folder), *mount("uploads")])
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", web, folder=folder)
         await release(shop, "typo", web, folder=folder, wait_s=0)
         await fail(shop, "web", **SYMPTOMS[symptom])
@@ -69,7 +69,7 @@ async def test_a_typo_is_rolled_back_without_waiting(tmp_path, folder, symptom):
 
 @virtually
 async def test_a_newly_mounted_file_is_unmounted(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web"))
         await release(shop, "typo", service("web", volumes=mount_folder(FILE)), wait_s=0)
         await fail(shop, "web", **SYMPTOMS["error page"])
@@ -78,7 +78,7 @@ async def test_a_newly_mounted_file_is_unmounted(tmp_path):
 
 @virtually
 async def test_another_change_of_the_service_may_still_be_a_migration(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", service("web", volumes=mount_folder(FILE)))
         await release(shop, "typo", service("web", 2, volumes=mount_folder(FILE)), wait_s=0)
         await fail(shop, "web", **SYMPTOMS["error page"])
@@ -90,7 +90,7 @@ async def test_another_change_of_the_service_may_still_be_a_migration(tmp_path):
 async def test_a_healthy_service_keeps_a_shared_folder_only_if_more_than_its_files_changed(tmp_path, version, digest):
     volumes = mount_folder(DIRECTORY, shared=True)
     web = service("web", volumes=volumes)
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", web, service("php", volumes=volumes), folder=DIRECTORY)
         await release(shop, "typo", web, service("php", version, volumes=volumes), folder=DIRECTORY, wait_s=0)
         await fail(shop, "web", **STARTING)
@@ -106,7 +106,7 @@ async def test_a_healthy_service_keeps_a_shared_folder_only_if_more_than_its_fil
 async def test_healthy_code_in_a_directory_is_not_downgraded_over_the_data_in_another_volume(tmp_path):
     data = {"name": "data", "mountPath": "/data", "persistent": True, "claim": "data"}
     app = service("app", volumes=[*mount_folder(DIRECTORY), data])
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "old", app, service("web"), folder=DIRECTORY)
         await release(shop, "new", app, service("web", 2, "slow"), folder=DIRECTORY, wait_s=1300)
         assert get_release(shop, 3).restored_number == 1
@@ -117,7 +117,7 @@ async def test_healthy_code_in_a_directory_is_not_downgraded_over_the_data_in_an
 async def test_an_old_task_that_kept_running_is_replaced_to_restore_its_files(tmp_path):
     start_first = {"maxSurge": 1, "maxUnavailable": 0, "overlapVolumes": True}
     web = service("web", rollout=start_first, volumes=mount_folder(FILE))
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", web)
         (old_id,) = shop.view.tasks
         await release(shop, "typo", web, wait_s=0)
@@ -127,13 +127,13 @@ async def test_an_old_task_that_kept_running_is_replaced_to_restore_its_files(tm
 
 
 @pytest.mark.parametrize(
-    ("level", "folder", "startup_s", "limit_s"),
-    [("0.14", FILE, 1, 60), ("0.14", FILE, 30, 90), ("0.14", DIRECTORY, 1, None), ("0.13", FILE, 1, None)],
+    ("folder", "startup_s", "limit_s"),
+    [(FILE, 1, 60), (FILE, 30, 90), (DIRECTORY, 1, None)],
 )
 @virtually
-async def test_a_site_that_stays_down_with_an_edited_file_fails_early(tmp_path, level, folder, startup_s, limit_s):
+async def test_a_site_that_stays_down_with_an_edited_file_fails_early(tmp_path, folder, startup_s, limit_s):
     web = service("web", volumes=mount_folder(folder), **ROUTED)
-    async with run_shop(tmp_path, level) as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", web, folder=folder)
         (task,) = shop.view.tasks.values()
         await report(shop, "web", ready_since_ms=task.observed.started_at_ms + startup_s * 1000)
@@ -153,7 +153,7 @@ async def test_a_site_that_stays_down_with_an_edited_file_fails_early(tmp_path, 
 async def test_a_published_port_counts_as_a_site_unless_it_belongs_to_a_database(tmp_path, image, status):
     ports = [{"name": "http", "containerPort": 80, "publish": 8080}]
     web = service("web", image=image, volumes=mount_folder(FILE), ports=ports, readinessProbe=ROUTED["readinessProbe"])
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await release(shop, "good", web)
         await release(shop, "typo", web, wait_s=0)
         await fail(shop, "web", wait_s=70, **STARTING)

@@ -8,7 +8,7 @@ from cloudless.core.artifacts.image_references import list_registry_images, list
 from cloudless.core.artifacts.replication import plan_replication
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, Role
+from cloudless.core.model import ReleaseRecord, Role
 from cloudless.core.state.releases import find_project, find_release
 from cloudless.errors import Conflict
 from cloudless.rpc.v1 import objects_pb2, release_pb2
@@ -62,7 +62,7 @@ async def test_an_unchanged_deployment_a_restart_a_stop_and_a_start_add_no_relea
 
 
 @virtually
-async def test_an_apply_by_an_older_cli_adds_a_release(tmp_path):
+async def test_an_ordinary_apply_adds_a_release(tmp_path):
     async with run_shop(tmp_path) as shop:
         await shop.up(WEB)
         await shop.apply(CRASHING_WEB)
@@ -100,18 +100,11 @@ async def test_ten_releases_are_retained_including_the_last_healthy_release(tmp_
 
 
 @virtually
-async def test_nothing_is_stored_below_the_feature_level_and_adoption_restarts_nothing(tmp_path):
-    async with run_shop(tmp_path, level="0.5") as shop:
-        (result, _) = (await shop.apply(WEB, WORKER, dry_run=True)).results
-        assert not result.HasField("starts_rollout")
+async def test_the_adoption_of_a_project_without_a_history_restarts_nothing(tmp_path):
+    async with run_shop(tmp_path) as shop:
         await shop.apply(WEB, WORKER)
         await CLOCK.sleep(40)
-        for request in (shop.list_releases(), shop.roll_back(), shop.up(WEB)):
-            with pytest.raises(Conflict, match=r"require feature level 0\.6") as caught:
-                await request
-            assert "cloudless cluster upgrade --finish" in caught.value.hint
-        assert not shop.view.entries_of(ComposeProjectRecord)
-        await shop.set_level("0.6")
+        await shop.delete_history()
         (adopted,) = await shop.list_releases()
         assert (adopted.kind, adopted.status) == (objects_pb2.RELEASE_KIND_ADOPTION, objects_pb2.RELEASE_STATUS_HEALTHY)
         assert (await shop.up(WEB, WORKER)).release == 0
@@ -121,10 +114,10 @@ async def test_nothing_is_stored_below_the_feature_level_and_adoption_restarts_n
 
 @virtually
 async def test_the_adopted_release_includes_an_orphan_that_the_first_deployment_removes(tmp_path):
-    async with run_shop(tmp_path, level="0.5") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.apply(WEB, WORKER)
         await CLOCK.sleep(40)
-        await shop.set_level("0.6")
+        await shop.delete_history()
         await shop.remove("worker")
         assert (await shop.up(WEB)).release == 2
         assert (list(list_released(shop, 1)), list(list_released(shop, 2))) == (["web", "worker"], ["web"])

@@ -43,7 +43,7 @@ def list_active(shop):
 @pytest.mark.parametrize("changes", [{}, {"replicas": 5}, {"port": "renamed"}])
 @virtually
 async def test_a_failing_page_fails_the_release_and_keeps_every_old_task(tmp_path, changes):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, replicas=3))
         old = list_active(shop)
         await shop.up(web(2, "500", **{"replicas": 3} | changes))
@@ -56,7 +56,7 @@ async def test_a_failing_page_fails_the_release_and_keeps_every_old_task(tmp_pat
 @pytest.mark.parametrize("spec", [{}, {"mode": "PER_NODE"}])
 @virtually
 async def test_the_baseline_outlasts_a_task_that_stops_first(tmp_path, spec):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, "", {"preferStartFirst": False}, **spec))
         await shop.up(web(2, "500", {"preferStartFirst": False}, **spec))
         assert (shop.list_statuses(), map_versions(shop)) == (ROLLED_BACK, {"web": 1})
@@ -64,20 +64,19 @@ async def test_the_baseline_outlasts_a_task_that_stops_first(tmp_path, spec):
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("level", "old_mode", "spec"),
+    ("old_mode", "spec"),
     [
-        ("0.13", "500", {}),
-        ("0.13", "crash", {}),
-        ("0.13", "silent", {}),
-        ("0.12", "", {}),
-        ("0.13", "", {"rollout": {"rollbackRelease": False}}),
-        ("0.13", "", {"readinessProbe": {"exec": {"command": ["true"]}, "requiredPorts": ["http"]}}),
-        ("0.13", "", {"ingress": [{"host": "shop.test", "port": "http", "protocol": "GRPC"}]}),
+        ("500", {}),
+        ("crash", {}),
+        ("silent", {}),
+        ("", {"rollout": {"rollbackRelease": False}}),
+        ("", {"readinessProbe": {"exec": {"command": ["true"]}, "requiredPorts": ["http"]}}),
+        ("", {"ingress": [{"host": "shop.test", "port": "http", "protocol": "GRPC"}]}),
     ],
 )
 @virtually
-async def test_releases_that_are_not_checked(tmp_path, level, old_mode, spec):
-    async with run_shop(tmp_path, level) as shop:
+async def test_releases_that_are_not_checked(tmp_path, old_mode, spec):
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, old_mode, **spec))
         await shop.up(web(2, "500", **spec))
         assert (shop.list_statuses()[2], map_versions(shop)) == ("HEALTHY", {"web": 2})
@@ -85,7 +84,7 @@ async def test_releases_that_are_not_checked(tmp_path, level, old_mode, spec):
 
 @virtually
 async def test_a_rollback_is_not_checked(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, "500"))
         await shop.up(web(2))
         await shop.roll_back()
@@ -94,7 +93,7 @@ async def test_a_rollback_is_not_checked(tmp_path):
 
 @virtually
 async def test_scaling_replacements_and_restarts_are_not_checked(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2))
         task = shop.view.tasks[list_active(shop)[0].id]
@@ -109,7 +108,7 @@ async def test_scaling_replacements_and_restarts_are_not_checked(tmp_path):
 
 @virtually
 async def test_toggling_the_check_starts_no_task_and_admits_a_waiting_task(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, "", {"skipHomePageCheck": True}))
         await shop.up(web(1))
         await shop.up(web(2, "500", PAUSE))
@@ -123,7 +122,7 @@ async def test_toggling_the_check_starts_no_task_and_admits_a_waiting_task(tmp_p
 
 @virtually
 async def test_a_pre_deploy_step_waits_for_the_baseline(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, "silent"))
         await shop.up(web(2, preDeploy=[{"command": ["migrate"]}]), wait_s=15)
         assert len(shop.started) == 1
@@ -134,7 +133,7 @@ async def test_a_pre_deploy_step_waits_for_the_baseline(tmp_path):
 
 @virtually
 async def test_changed_and_added_services_wait_for_the_baseline(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1, "silent"), service("db"))
         await shop.up(web(2), service("db", 2), service("added", 2), wait_s=25)
         assert map_versions(shop) == {"web": 1, "db": 1}
@@ -146,7 +145,7 @@ async def test_changed_and_added_services_wait_for_the_baseline(tmp_path):
 
 @virtually
 async def test_a_dry_run_does_not_wait_for_the_baseline(tmp_path):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1), service("worker", 1, "crash"))
         record = shop.get_record("web")
         change = change_spec(shop.view, record, replace(record.spec, env={"V": "2"}), CLOCK.wall_ms())
@@ -157,7 +156,7 @@ async def test_a_dry_run_does_not_wait_for_the_baseline(tmp_path):
 @pytest.mark.parametrize(("delay_s", "is_named"), [(-5, False), (120, True), (3600, False)])
 @virtually
 async def test_the_notification_of_an_outage_names_a_recent_release(tmp_path, delay_s, is_named):
-    async with run_shop(tmp_path, "0.13") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2))
         since_ms = get_release(shop, 2).created_at_ms + delay_s * 1000

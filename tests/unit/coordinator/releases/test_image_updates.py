@@ -168,9 +168,6 @@ async def test_invalid_updates_are_rejected(tmp_path):
         shop.images.platforms = ["linux/arm64"]
         with pytest.raises(Conflict, match="built for linux/arm64"):
             await update(shop, dry_run=True)
-        await shop.set_level("0.11")
-        with pytest.raises(Conflict, match="feature level"):
-            await update(shop, digest=NEW)
 
 
 @virtually

@@ -24,9 +24,9 @@ from tests.unit.coordinator.releases.shop import build_manifest, run_shop
 
 
 @asynccontextmanager
-async def run_releases(directory, count, level="0.14"):
+async def run_releases(directory, count):
     async with (
-        run_shop(directory, level) as shop,
+        run_shop(directory) as shop,
         running(ArtifactKeeper(shop.cluster.replica, None, CLOCK).run(1, shop.cluster.committer)),
     ):
         for number in range(1, count + 1):
@@ -153,12 +153,8 @@ async def test_a_node_learns_its_idle_images_and_what_each_command_would_delete(
 
 
 @virtually
-async def test_a_limit_needs_a_valid_number_a_project_and_the_feature_level(tmp_path):
-    async with run_releases(tmp_path, 1, level="0.13") as shop:
-        with pytest.raises(Conflict, match="limits for the kept releases"):
-            await limit(shop, 2)
-        assert not any("--keep-releases" in entry.command for entry in (await list_removable(shop)).commands)
-        await shop.set_level("0.14")
+async def test_a_limit_needs_a_valid_number_and_a_project(tmp_path):
+    async with run_releases(tmp_path, 1) as shop:
         with pytest.raises(InvalidSpec, match="between 2 and 10"):
             await limit(shop, 1)
         with pytest.raises(NotFound, match="namespace other has no Compose project"):

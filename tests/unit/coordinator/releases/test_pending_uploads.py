@@ -76,7 +76,7 @@ def read_versions(shop):
 
 @virtually
 async def test_only_the_release_deploys_its_uploads(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         uploads = await deploy_and_upload(shop)
         await release(shop, uploads, dry_run=True)
         await restart(shop)
@@ -93,7 +93,7 @@ async def test_only_the_release_deploys_its_uploads(tmp_path):
 
 @virtually
 async def test_a_later_value_replaces_a_pending_value(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         uploads = await deploy_and_upload(shop)
         await shop.set_secret(b"rotated", from_compose=False)
         assert [version.number for version in find_secret(shop.view, "shop", "key", Kind.SECRET).record.versions] == [
@@ -114,7 +114,7 @@ async def test_a_pending_image_does_not_replace_the_registry_image_and_expires(t
     key = keys.artifact("shop", "image", "nginx:1")
     version = ArtifactVersion(digest="local", pending=True)
     record = ArtifactRecord(namespace="shop", kind=ArtifactKind.IMAGE, name="nginx:1", versions=(version,))
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.put(key, record)
         await shop.up(build_manifest("web", image="nginx:1"))
         assert shop.get_record("web").spec.image_digest == ""
@@ -122,8 +122,7 @@ async def test_a_pending_image_does_not_replace_the_registry_image_and_expires(t
         assert [change.deletes for change in plan_replication(shop.view, GRACE_MS).changes] == [(key,)]
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
-async def test_a_pending_push_leaves_the_newest_version_unchanged(tmp_path, level):
+async def test_a_pending_push_leaves_the_newest_version_unchanged(tmp_path):
     path = tmp_path / "site.conf"
 
     async def push(text, *, pending):
@@ -134,15 +133,15 @@ async def test_a_pending_push_leaves_the_newest_version_unchanged(tmp_path, leve
     async def list_newest():
         return [artifact.digest for artifact in await made.list()]
 
-    async with serving(tmp_path, level, n1=0, n2=0) as made:
+    async with serving(tmp_path, "0.15", n1=0, n2=0) as made:
         first = await push("first", pending=True)
-        assert await list_newest() == ([] if level == "0.14" else [first])
+        assert await list_newest() == []
         assert await push("first", pending=False) == first
-        second = await push("second", pending=True)
-        assert await list_newest() == [first if level == "0.14" else second]
+        await push("second", pending=True)
+        assert await list_newest() == [first]
         third = await push("third", pending=False)
         await push("first", pending=True)
-        assert await list_newest() == [third if level == "0.14" else first]
+        assert await list_newest() == [third]
         stored = find_artifact(made.cluster.replica.machine, "default", ArtifactKind.FOLDER, "site")
         assert not stored.find(first).pending
 
@@ -157,7 +156,7 @@ async def test_only_the_release_deploys_its_pulls(tmp_path):
         await shop.apply(service(), compose=workload_pb2.ComposeStartup(), images=resolved.images)
         await restart(shop)
 
-    async with run_cluster(tmp_path, "0.14") as shop:
+    async with run_cluster(tmp_path) as shop:
         await up(shop, service())
         await deploy(await pull())
         assert [tag.digest for tag in find_project(shop.view, "shop").pulled_tags] == [OLD]
@@ -182,7 +181,6 @@ async def test_only_the_release_deploys_its_pulls(tmp_path):
 async def test_a_data_upgrade_uses_the_pending_image_and_keeps_it_stored(tmp_path, monkeypatch, tag):
     layouts = {"": ImageLayout("16", "/data"), "built": ImageLayout("17", "/data")}
     async with run_database(tmp_path, monkeypatch) as shop:
-        await shop.set_level("0.14")
         shop.images.find_layout.side_effect = lambda *args, may_pull: layouts[args[-1].image_digest]
         holder = ArtifactHolder(node_id="n1", agent_id="a1")
         version = ArtifactVersion(digest="built", holders=(holder,), pending=True)

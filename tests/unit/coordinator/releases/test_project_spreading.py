@@ -29,7 +29,7 @@ WEB = {"after": [{"workload": "db", "condition": "STARTED"}]}
 
 @asynccontextmanager
 async def run_nodes(directory, used_percent=(20, 20, 20), settings=BALANCE):
-    async with run_shop(directory, "0.13") as shop:
+    async with run_shop(directory) as shop:
         await shop.put(keys.SCHEDULER, settings)
         for number, percent in enumerate(used_percent, 1):
             node = build_node(f"n{number}", agent_id=f"a{number}", memory_used_percent=percent)
@@ -145,10 +145,10 @@ async def test_moves_are_suggested_only_for_services_that_can_move_safely(tmp_pa
 async def test_only_a_new_cluster_gets_the_new_default(exists, weights):
     async with leading() as cluster:
         if exists:
-            await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.13"))
+            await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
         await cluster.replica.linearize(timeout_s=1)
         ids = SimpleNamespace(new=lambda: "c")
-        await ClusterRecordController("c1", cluster.replica, CLOCK, ids, level="0.13").run(1, cluster.committer)
+        await ClusterRecordController("c1", cluster.replica, CLOCK, ids, level="0.15").run(1, cluster.committer)
         settings = get_scheduler_settings(cluster.replica.machine)
         assert (settings.pack, settings.balance) == weights
 

@@ -5,16 +5,14 @@ from dataclasses import replace
 import pytest
 
 from cloudless.adapters.docker.engine_errors import classify_pull_error
-from cloudless.coordinator.agents.assignments import _to_assignment
 from cloudless.coordinator.api.rollouts.edits import EditHandlers
 from cloudless.core import keys
 from cloudless.core.artifacts.image_references import list_registry_images
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PULL_INTERVAL_ANNOTATION
-from cloudless.core.model import ImagePullPolicy, TaskState
+from cloudless.core.model import TaskState
 from cloudless.core.monitoring.problems.image_problems import find_mixed_versions
 from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
-from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
 from cloudless.errors import InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.edit_pb2 import EditWorkloadRequest
@@ -27,12 +25,13 @@ from tests.unit.coordinator.releases.registry_images_fixtures import (
     OLD,
     TAG,
     list_running,
+    pinning,
     plain,
     resolve,
     restart,
     run_cluster,
+    run_unpinned,
     service,
-    set_features,
     up,
 )
 from tests.unit.coordinator.releases.shop import JOB, SETTLE_S
@@ -77,17 +76,6 @@ async def test_a_pulled_image_is_deployed_as_a_release_and_rolled_back_without_t
         await up(shop, service())
         assert list_running(shop) == [OLD]
         assert "--pull always" in (await resolve(shop, service())).warnings[0]
-
-
-@virtually
-async def test_the_pull_of_an_older_cli_is_recorded(tmp_path):
-    async with run_cluster(tmp_path) as shop:
-        await shop.up(service())
-        assert list_running(shop) == [OLD]
-        shop.images.registry[TAG] = NEW
-        await shop.apply(service("pull", {ONE_OFF_ANNOTATION: "true"}, imagePullPolicy="ALWAYS", **JOB))
-        await restart(shop)
-        assert list_running(shop) == [NEW]
 
 
 @virtually
@@ -172,45 +160,36 @@ async def test_a_manifest_gets_an_image_that_was_pulled_on_a_node_only_with_a_re
 
 
 @virtually
-async def test_an_older_agent_receives_the_digest_in_the_image_name(tmp_path):
-    async with run_cluster(tmp_path) as shop:
-        await set_features(shop, FIELD_FEATURES[: FIELD_FEATURES.index(field_feature_of("0.12"))])
-        await up(shop, service(imagePullPolicy="ALWAYS"))
-        (spec,) = (_to_assignment(shop.view, task).spec for task in shop.view.tasks.values())
-        assert (spec.image, spec.image_pull_policy) == (f"{TAG}@{OLD}", ImagePullPolicy.IF_NOT_PRESENT)
-
-
-@virtually
-async def test_an_upgrade_adopts_the_running_digests_without_a_restart(tmp_path):
-    async with run_cluster(tmp_path, "0.11") as shop:
+async def test_unpinned_services_adopt_the_running_digests_without_a_restart(tmp_path):
+    async with run_unpinned(tmp_path) as shop:
         shop.images.local[TAG], shop.images.registry[TAG] = OLD, NEW
         await shop.up(service(env={"A": "1"}))
         await shop.up(service(), service("job", **JOB))
         assert list_running(shop) == [""]
         shop.started.clear()
-        await shop.set_level("0.12")
-        await CLOCK.sleep(1)
-        assert not (await up(shop, service(), service("job", **JOB))).release
-        assert (list_running(shop), shop.get_record("job").spec.registry_digest, shop.started) == ([OLD], OLD, [])
-        await up(shop, service(), pull="always")
-        shop.images.local.clear()
-        assert list_running(shop) == [NEW]
-        await shop.roll_back()
-        assert list_running(shop) == [OLD]
+        async with pinning(shop):
+            await CLOCK.sleep(1)
+            assert not (await up(shop, service(), service("job", **JOB))).release
+            assert (list_running(shop), shop.get_record("job").spec.registry_digest, shop.started) == ([OLD], OLD, [])
+            await up(shop, service(), pull="always")
+            shop.images.local.clear()
+            assert list_running(shop) == [NEW]
+            await shop.roll_back()
+            assert list_running(shop) == [OLD]
 
 
 @virtually
 async def test_mixed_versions_are_reported_until_a_pull(tmp_path):
-    async with run_cluster(tmp_path, "0.11") as shop:
+    async with run_unpinned(tmp_path) as shop:
         await shop.up(service(replicas=2))
         shop.images.local = dict(zip(shop.view.tasks, (OLD, NEW), strict=True))
-        await shop.set_level("0.12")
-        await up(shop, service(replicas=2))
-        assert list_running(shop) == [OLD, NEW]
-        (problem,) = find_mixed_versions(shop.view)
-        assert "runs 2 versions" in problem.message
-        await up(shop, service(replicas=2), pull="always")
-        assert (list_running(shop), list(find_mixed_versions(shop.view))) == ([OLD, OLD], [])
+        async with pinning(shop):
+            await up(shop, service(replicas=2))
+            assert list_running(shop) == [OLD, NEW]
+            (problem,) = find_mixed_versions(shop.view)
+            assert "runs 2 versions" in problem.message
+            await up(shop, service(replicas=2), pull="always")
+            assert (list_running(shop), list(find_mixed_versions(shop.view))) == ([OLD, OLD], [])
 
 
 @virtually
@@ -228,12 +207,12 @@ async def test_only_up_retries_an_image_that_the_cluster_has_rolled_back(tmp_pat
 
 @virtually
 async def test_a_digest_is_not_adopted_if_a_node_has_loaded_the_image(tmp_path):
-    async with run_cluster(tmp_path, "0.11") as shop:
+    async with run_unpinned(tmp_path) as shop:
         await shop.up(service())
         shop.images.local = {TAG: "", **dict.fromkeys(shop.view.tasks, OLD)}
-        await shop.set_level("0.12")
-        await CLOCK.sleep(SETTLE_S)
-        assert (list_running(shop), shop.get_record("web").spec.registry_digest) == ([OLD], "")
+        async with pinning(shop):
+            await CLOCK.sleep(SETTLE_S)
+            assert (list_running(shop), shop.get_record("web").spec.registry_digest) == ([OLD], "")
 
 
 @virtually

@@ -30,7 +30,7 @@ def list_problems(shop):
 
 @virtually
 async def test_a_failed_release_causes_its_crash_and_remains_a_warning_after_a_requested_rollback(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2, "crash"))
         await report(shop, "web", state=TaskState.BACKOFF, retries=3)
@@ -47,7 +47,7 @@ async def test_a_failed_release_causes_its_crash_and_remains_a_warning_after_a_r
 
 @virtually
 async def test_the_rollback_of_a_healthy_release_and_a_stopped_service_are_no_problem(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2))
         await shop.roll_back()
@@ -59,7 +59,7 @@ async def test_the_rollback_of_a_healthy_release_and_a_stopped_service_are_no_pr
 
 @virtually
 async def test_the_rollback_of_one_service_names_both_releases(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2, "crash"), wait_s=700)
         (problem,) = list_problems(shop)
@@ -71,7 +71,7 @@ async def test_the_rollback_of_one_service_names_both_releases(tmp_path):
 
 @virtually
 async def test_the_failed_rollouts_of_a_plain_workload(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         for manifest in (plain(1), plain(2, "crash")):
             await shop.apply(manifest)
             await CLOCK.sleep(700)
@@ -86,7 +86,7 @@ async def test_the_failed_rollouts_of_a_plain_workload(tmp_path):
 
 @virtually
 async def test_a_requested_rollback_removes_the_note_about_the_wait(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(service("web", 1, **UPLOADS))
         await shop.up(service("web", 2, "unhealthy", **UPLOADS))
         assert "the rollback waits" in list_problems(shop)[0].message
@@ -98,7 +98,7 @@ async def test_a_requested_rollback_removes_the_note_about_the_wait(tmp_path):
 
 @virtually
 async def test_the_fix_suggests_no_logs_for_a_task_that_never_started(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         await shop.up(web(1))
         await shop.up(web(2, "crash"))
         await report(shop, "web", state=TaskState.BACKOFF, retries=3, started_at_ms=0)

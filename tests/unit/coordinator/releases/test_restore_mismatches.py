@@ -77,7 +77,7 @@ def layouts(monkeypatch):
     ],
 )
 async def test_a_later_release_is_reported_only_for_earlier_data(tmp_path, changes, expected):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await set_features(shop, sorted(FEATURE_DESCRIPTIONS))
         await deploy(shop)
         await back_up(shop, CLOCK.wall_ms() - 1)
@@ -91,7 +91,7 @@ async def test_a_later_release_is_reported_only_for_earlier_data(tmp_path, chang
 
 @virtually
 async def test_data_from_between_a_release_and_its_migration_lacks_the_migration(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await set_features(shop, sorted(FEATURE_DESCRIPTIONS))
         await deploy(shop)
         await deploy(shop, migrate={"image": "migrations:2"})
@@ -104,7 +104,7 @@ async def test_data_from_between_a_release_and_its_migration_lacks_the_migration
 
 @virtually
 async def test_a_recovery_rolls_back_to_the_image_of_its_restored_data(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await deploy(shop)
         await deploy(shop, db={"image": "postgres:17"}, web={"image": "app:2"})
         images = (to_database_image(shop.get_record("db").spec),)
@@ -119,7 +119,7 @@ async def test_a_recovery_rolls_back_to_the_image_of_its_restored_data(tmp_path)
 
 @virtually
 async def test_a_rollback_of_mysql_is_a_risk_until_the_stopped_service_has_its_earlier_files(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await deploy(shop, db={"image": "mysql:8.0"})
         source = RestoreSource(repository_id="r", snapshot_id="a1", volume="data", captured_at_ms=CLOCK.wall_ms() - 1)
         await deploy(shop, db={"image": "mysql:8.4"})
@@ -134,7 +134,7 @@ async def test_a_rollback_of_mysql_is_a_risk_until_the_stopped_service_has_its_e
 
 @virtually
 async def test_the_refusal_of_an_older_version_names_its_release(tmp_path):
-    async with run_shop(tmp_path, "0.14") as shop:
+    async with run_shop(tmp_path) as shop:
         await deploy(shop)
         images = (to_database_image(shop.get_record("db").spec),)
         await deploy(shop, db={"image": "postgres:17"})

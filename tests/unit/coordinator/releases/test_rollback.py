@@ -45,7 +45,8 @@ async def test_all_services_get_the_earlier_image_although_its_tag_was_reused(tm
         assert shop.map_digests() == {"web": "v1", "worker": "v1"}
         assert shop.started.count("web") == 2  # The task that never stopped serving is not replaced.
         assert shop.list_statuses() == {1: "HEALTHY", 2: "FAILED", 3: "HEALTHY"}
-        assert (await shop.up(WEB, WORKER)).release == 0  # The tag refers to the restored image again.
+        results = (await shop.up(WEB, WORKER)).results  # The tag refers to the restored image again.
+        assert [result.action for result in results] == ["unchanged", "unchanged"]
 
 
 @virtually
@@ -297,7 +298,7 @@ async def test_privileges_are_checked_for_the_caller_of_the_rollback(tmp_path):
 
 @virtually
 async def test_a_restricted_user_can_neither_join_nor_restore_a_shared_network(tmp_path):
-    async with run_shop(tmp_path, "0.7") as shop:
+    async with run_shop(tmp_path) as shop:
         joined = build_manifest("web", sharedNetworks=["data"])
         await shop.up(joined, WORKER)
         await shop.up(WEB, WORKER)

@@ -2,7 +2,6 @@
 
 from cloudless.core import keys
 from cloudless.core.compose.plan.manifests import as_stopped
-from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import VolumeRecord
 from cloudless.core.registry_images.rollbacks import describe_unrestored_images
 from cloudless.core.tasks.node_features import FIELD_FEATURES
@@ -18,29 +17,31 @@ from tests.unit.coordinator.releases.registry_images_fixtures import (
     OLD,
     TAG,
     list_running,
+    pinning,
     resolve,
     restart,
     run_cluster,
+    run_unpinned,
     service,
     up,
 )
-from tests.unit.coordinator.releases.shop import JOB, SETTLE_S, build_manifest, mount, run_shop
+from tests.unit.coordinator.releases.shop import SETTLE_S, build_manifest, mount, run_shop
 
 SAFE = {"autoRollback": True, "rollbackRelease": True}
 
 
 @virtually
 async def test_a_removed_service_returns_with_its_own_digest(tmp_path):
-    async with run_cluster(tmp_path, "0.11") as shop:
+    async with run_unpinned(tmp_path) as shop:
         await shop.up(service("backup"), service("db"))
         shop.images.local = {
             task.id: NEW if task.desired.workload == "db" else OLD for task in shop.view.tasks.values()
         }
-        await shop.set_level("0.12")
-        await CLOCK.sleep(SETTLE_S)
-        await shop.remove("db")
-        await up(shop, service("backup"), service("db"))
-        assert shop.get_record("db").spec.registry_digest == NEW
+        async with pinning(shop):
+            await CLOCK.sleep(SETTLE_S)
+            await shop.remove("db")
+            await up(shop, service("backup"), service("db"))
+            assert shop.get_record("db").spec.registry_digest == NEW
 
 
 @virtually
@@ -58,7 +59,7 @@ async def test_no_restart_brings_back_an_undone_image(tmp_path):
 
 @virtually
 async def test_stop_and_start_keep_a_pushed_image_that_a_rollback_has_restored(tmp_path):
-    async with run_shop(tmp_path, "0.12") as shop:
+    async with run_shop(tmp_path) as shop:
         web = build_manifest("web", rollout=SAFE)
         await shop.up(web)
         await shop.push("v2")
@@ -80,21 +81,6 @@ async def test_an_apply_without_a_lookup_does_not_retry_a_failed_image(tmp_path)
 
 
 @virtually
-async def test_a_slow_pull_of_an_older_cli_is_recorded(tmp_path):
-    async def find_slowly(*_):
-        await CLOCK.sleep(10)
-        return FindImageResponse(exists=True, digest=NEW)
-
-    async with run_cluster(tmp_path) as shop:
-        await up(shop, service())
-        shop.images.find_in_registry = find_slowly
-        await shop.apply(service("pull", {ONE_OFF_ANNOTATION: "true"}, imagePullPolicy="ALWAYS", **JOB))
-        await CLOCK.sleep(SETTLE_S)
-        await restart(shop)
-        assert list_running(shop) == [NEW]
-
-
-@virtually
 async def test_a_pull_stays_pending_during_an_edit_and_an_unrelated_rollback(tmp_path):
     async with run_cluster(tmp_path) as shop:
         await up(shop, service())
@@ -111,15 +97,15 @@ async def test_a_pull_stays_pending_during_an_edit_and_an_unrelated_rollback(tmp
 
 @virtually
 async def test_pulling_the_running_digest_does_not_restart_an_unpinned_service(tmp_path):
-    async with run_cluster(tmp_path, "0.11") as shop:
+    async with run_unpinned(tmp_path) as shop:
         await shop.up(service())
         unpinned = {"web": shop.get_record("web")}
         shop.images.local = {TAG: "", **dict.fromkeys(shop.view.tasks, OLD)}
-        await shop.set_level("0.12")
-        await up(shop, service(), pull="always")
-        assert (shop.started, shop.get_record("web").spec.registry_digest) == (["web"], OLD)
-        assert "is not restored" in next(describe_unrestored_images({"web": shop.get_record("web")}, unpinned))
-        assert "pull_policy: never" in (await restart(shop)).warnings[-1]
+        async with pinning(shop):
+            await up(shop, service(), pull="always")
+            assert (shop.started, shop.get_record("web").spec.registry_digest) == (["web"], OLD)
+            assert "is not restored" in next(describe_unrestored_images({"web": shop.get_record("web")}, unpinned))
+            assert "pull_policy: never" in (await restart(shop)).warnings[-1]
 
 
 @virtually

@@ -17,7 +17,7 @@ def route(port):
     return f"x-cloudless: {{ingress: [{{host: a.example.com, port: {port}}}]}}"
 
 
-@pytest.mark.parametrize("facts", [{"safe_releases": True}, {"can_publish_ports": False}])
+@pytest.mark.parametrize("facts", [{"nodes": {}}, {"can_publish_ports": False}])
 @pytest.mark.parametrize("port", ["8000", "'${UNSET:-8000}'"])
 @pytest.mark.parametrize("other", ["", "ports: ['2222:22']"])
 def test_a_route_declares_its_port(tmp_path, facts, port, other):
@@ -110,12 +110,12 @@ configs: {static: {content: x}}
     ],
 )
 def test_unknown_restrictions_stop_only_the_first_deployment(tmp_path, settings):
-    new, earlier = {"nodes": {}, "safe_releases": True}, {"nodes": {}}
+    new = {"nodes": {}}
     text = TRAEFIK + "x-cloudless: {safeReleases: false}"
     (message,) = Converted(tmp_path, text % settings, **new).said("refused").values()
     accepted = Converted(tmp_path, text % f"{settings}, x-cloudless-keep: false", **new)
     assert message not in accepted.conversion.warnings
-    for facts in ({}, earlier, new | {"deployed": {"web": DeployedService()}}):
+    for facts in ({}, new | {"deployed": {"web": DeployedService()}}):
         converted = Converted(tmp_path, text % settings, **facts)
         assert converted["web"] == accepted["web"]
         assert message in converted.conversion.warnings
@@ -123,4 +123,4 @@ def test_unknown_restrictions_stop_only_the_first_deployment(tmp_path, settings)
 
 def test_a_certificate_store_is_not_a_restriction(tmp_path):
     settings = "ports: ['80:80'], volumes: ['./acme:/etc/traefik/acme']"
-    assert Converted(tmp_path, TRAEFIK % settings, nodes={}, safe_releases=True)["web"]["ingress"]
+    assert Converted(tmp_path, TRAEFIK % settings, nodes={})["web"]["ingress"]

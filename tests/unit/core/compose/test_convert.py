@@ -171,12 +171,11 @@ def test_tuning_options_are_reported_and_do_not_block_conversion(convert, lines,
     assert list(made.said("differs")) == [f"services.web.{path}"]
 
 
-def test_a_name_with_a_dot_is_refused_below_level_0_7_where_another_service_calls_it(convert):
-    text = web("container_name: a.test", "  app.test: {image: x, environment: {URL: 'http://a.test/'}}")
+def test_a_service_with_a_dot_needs_another_name_only_if_its_own_does_not_resolve(convert):
+    text = "services: {app.test: {image: x}}"
     assert "app-test" not in "".join(convert(text).conversion.warnings)
-    made = convert(text, feature_level="0.6")
-    assert list(made.said("refused")) == ["services.web.container_name"]
-    assert "other services must use the name app-test to reach service app.test" in "".join(made.conversion.warnings)
+    made = convert(text.replace("app.test", "app..test"))
+    assert "other services must use the name app-test to reach service app..test" in "".join(made.conversion.warnings)
 
 
 def test_services_may_have_the_same_host_name(convert):

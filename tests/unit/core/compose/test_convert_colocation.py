@@ -139,14 +139,6 @@ def test_a_service_that_the_file_spreads_joins_no_group(convert, spread):
     assert warning.startswith("the Compose file places service c independently, although a, b and c use")
 
 
-def test_an_older_cluster_gets_the_manifests_of_its_release_and_a_warning(convert):
-    converted = convert({"a": HOST, "b": GATEWAY}, feature_level="0.6", nodes={"a": "n1", "b": "n1"})
-    assert [set(converted[service]["placement"]) for service in "ab"] == [{"antiAffinity"}] * 2
-    (warning,) = converted.conversion.warnings
-    assert "services a and b may run on different nodes" in warning
-    assert "cloudless cluster upgrade --finish" in warning
-
-
 def test_a_new_service_mounts_a_shared_path_from_the_node_of_the_deployed_service(convert):
     services = {"new": mounting("/srv/data/in:/d"), "old": mounting("/srv/data:/d"), "other": mounting("/srv/x:/d")}
     nodes = {"new": "here", "old": "far", "other": "here"}

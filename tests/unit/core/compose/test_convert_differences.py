@@ -67,16 +67,15 @@ def test_an_optional_dependency_is_reported_as_different(convert):
 
 
 @pytest.mark.parametrize(
-    ("check", "feature_level", "deadline_s"),
+    ("check", "deadline_s"),
     [
-        ("start_period: 15m", "0.7", 990),
-        ("interval: 10s, retries: 120", "0.7", 1200),
-        ("start_period: 1m", "0.7", None),
-        ("start_period: 15m", "0.6", None),
+        ("start_period: 15m", 990),
+        ("interval: 10s, retries: 120", 1200),
+        ("start_period: 1m", None),
     ],
 )
-def test_a_rollout_waits_as_long_as_docker_waits_for_health(convert, check, feature_level, deadline_s):
-    converted = convert(web(f"healthcheck: {{test: ok, {check}}}"), feature_level=feature_level)
+def test_a_rollout_waits_as_long_as_docker_waits_for_health(convert, check, deadline_s):
+    converted = convert(web(f"healthcheck: {{test: ok, {check}}}"))
     assert converted["web"]["rollout"].get("progressDeadline") == deadline_s
 
 
@@ -98,8 +97,5 @@ def test_an_executable_config_stays_executable(convert, content, local_mode, ref
 
 
 @pytest.mark.parametrize("check", ["{disable: true}", "{test: [NONE]}"])
-def test_a_disabled_healthcheck_is_disabled_in_the_engine_from_feature_level_0_7(convert, check):
+def test_a_disabled_healthcheck_is_disabled_in_the_engine(convert, check):
     assert convert(web(f"healthcheck: {check}"))["web"]["noHealthcheck"] is True
-    before = convert(web(f"healthcheck: {check}"), feature_level="0.6")
-    assert "noHealthcheck" not in before["web"]
-    assert "upgrade --finish" in before.said("differs")["services.web.healthcheck"]

@@ -57,11 +57,6 @@ def test_an_unsupported_key_of_a_step_is_rejected(convert, key):
     assert list(made.said("refused")) == [f"services.web.pre_start[0].{key}"]
 
 
-def test_pre_start_requires_a_finished_upgrade(convert):
-    made = convert("services: {web: {image: web, pre_start: [{command: migrate}]}}", feature_level="0.8")
-    assert "upgrade --finish" in made.said("refused")["services.web.pre_start[0]"]
-
-
 def test_the_jobs_section_is_rejected_with_the_alternatives(convert):
     message = convert("services: {web: {image: web}}\njobs: {report: {image: web}}").said("refused")["jobs"]
     assert "x-cloudless: {schedule" in message
@@ -113,7 +108,6 @@ def test_schedules_are_converted_without_an_ofelia_service(convert, schedule, cr
         (project(ofelia={"labels": {"ofelia.job-exec.a.container": "app"}}), {}, "move its labels"),
         (project(ofelia={"command": "daemon --config=/jobs.ini"}), {}, "configuration file"),
         (project(app_clean_up={"image": "a"}), {}, "rename the job"),
-        (project(), {"feature_level": "0.8"}, "upgrade --finish"),
         (project(), {"deployed": {"cron": DeployedService()}}, "compose down cron"),
     ],
     ids=lambda value: value if isinstance(value, str) and "{" not in value else "",

@@ -6,7 +6,6 @@ from cloudless.core.compose.convert.network_features.facts import NetworkFacts, 
 from cloudless.core.model import ServiceSpec
 from tests.unit.core.compose.converting import Converted
 
-UPGRADE = "cloudless cluster upgrade --finish"
 RESTRICTED = NetworkFacts(is_restricted=True)
 ROUTED = """
     services:
@@ -101,28 +100,6 @@ def test_a_restricted_user_learns_nothing_about_other_namespaces():
     assert build_network_facts("shop", services, sees_all=False, is_privileged=False) == RESTRICTED
 
 
-@pytest.mark.parametrize("text", [ROUTED, joining("{name: data}"), "services: {app: {image: a, network_mode: bridge}}"])
-def test_projects_that_an_earlier_feature_level_accepts_get_a_note(convert, text):
-    converted = convert(text, feature_level="0.6")
-    assert "sharedNetworks" not in converted["app"]
-    assert UPGRADE in str(converted.said("differs"))
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        joining("{external: true}"),
-        joining("{}", "external_links: [db]"),
-        INTERNAL,
-        static("environment: {DNS: 10.77.0.5}"),
-        "services: {app: {image: app, network_mode: none}}",
-    ],
-)
-def test_new_features_are_rejected_at_an_earlier_feature_level(convert, text):
-    [message] = convert(text, feature_level="0.6").said("refused").values()
-    assert UPGRADE in message
-
-
 def test_external_links_need_a_shared_network(convert):
     linked = convert(joining("{external: true}", "external_links: [cache, 'blog-db-1:db']"))
     assert linked["app"]["networkNames"]["links"] == {"db": "blog-db-1"}
@@ -184,11 +161,6 @@ def test_only_driver_options_that_change_nothing_are_accepted(convert):
     options = "{driver_opts: {com.docker.network.enable_ipv6: 'true', com.docker.network.bridge.enable_icc: '%s'}}"
     assert convert(joining(options % "true"))["app"]
     assert len(convert(joining(options % "false")).said("refused")) == 1
-
-
-@pytest.mark.parametrize("text", [joining("{name: data}"), static("dns: 10.77.0.5")])
-def test_a_note_names_older_agents_that_ignore_shared_networks_and_static_addresses(convert, text):
-    assert "upgrade those agents" in str(convert(text, has_older_agents=True).said("differs"))
 
 
 @pytest.mark.parametrize(

@@ -5,14 +5,14 @@ import pytest
 from tests.unit.core.compose.converting import Converted
 
 
-def convert(folder, keys, **facts):
+def convert(folder, keys):
     text = f"""
     services:
       db: {{image: db, secrets: [{{source: key, {keys}}}], configs: [{{source: conf, {keys}}}]}}
     secrets: {{key: {{external: true}}}}
     configs: {{conf: {{content: text}}}}
     """
-    return Converted(folder, text, **facts)
+    return Converted(folder, text)
 
 
 @pytest.mark.parametrize(
@@ -43,12 +43,3 @@ def test_a_mode_without_its_leading_zero_is_read_as_octal_with_a_note(tmp_path, 
 def test_an_invalid_value_is_rejected_at_its_line(tmp_path, key, value):
     refused = convert(tmp_path, f"{key}: {value}").said("refused")
     assert set(refused) == {f"services.db.secrets[0].{key}", f"services.db.configs[0].{key}"}
-
-
-def test_below_feature_level_0_4_the_manifest_is_unchanged_and_a_note_says_who_can_read_the_file(tmp_path):
-    converted = convert(tmp_path, 'uid: "999", mode: 0400', feature_level="0.3")
-    assert converted["db"]["secrets"] == [{"name": "key", "file": "key"}]
-    note = converted.said("differs")["services.db.secrets[0].mode"]
-    assert "cloudless cluster upgrade --finish" in note
-    assert "world-readable in the container" in note
-    assert convert(tmp_path, "mode: 0555", feature_level="0.3").said("refused")

@@ -75,11 +75,6 @@ def test_an_invalid_sidecar_is_rejected_with_one_problem(convert, client, key, m
     assert message in problem
 
 
-def test_a_sidecar_requires_the_upgrade_to_be_finished(convert):
-    (problem,) = convert(project("network_mode: 'service:vpn'"), feature_level="0.6").said("refused").values()
-    assert "cloudless cluster upgrade --finish" in problem
-
-
 @pytest.mark.parametrize(("vpn", "is_privileged"), [("", False), ("cap_add: [NET_ADMIN]", True)])
 def test_only_the_sidecars_of_a_privileged_owner_request_a_privilege(convert, vpn, is_privileged):
     text = project("network_mode: 'service:other'", vpn).replace("image: other", "image: other, pid: 'service:vpn'")

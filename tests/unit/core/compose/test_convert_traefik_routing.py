@@ -98,12 +98,6 @@ def test_a_sticky_cookie_becomes_a_field_of_the_route(convert, label, fields):
     assert route == {"host": "app.test", "port": "tcp-80", "allowHttp": True, **fields}
 
 
-@pytest.mark.parametrize("labels", [[HOST_RULE, f"{STICKY}.cookie=true"], ["routers.web.rule=PathPrefix(`/`)"]])
-def test_a_label_that_needs_a_newer_feature_level_is_rejected_with_a_hint(convert, labels):
-    (message,) = convert({"web": labels}, feature_level="0.6").said("refused").values()
-    assert "cloudless cluster upgrade --finish" in message
-
-
 def redirecting(regex, replacement):
     return {
         "web": [

@@ -8,25 +8,23 @@ ORDER = "services.web.deploy.update_config.order"
 START_FIRST = {"maxSurge": 1, "maxUnavailable": 0}
 
 
-def convert(tmp_path, settings, order="start-first", **facts):
+def convert(tmp_path, settings, order="start-first"):
     text = f"""
     services:
       web: {{{settings}, deploy: {{update_config: {{order: {order}}}}}}}
       vpn: {{image: vpn}}
     volumes: {{data: }}
     """
-    return Converted(tmp_path, text, **facts)
+    return Converted(tmp_path, text)
 
 
 @pytest.mark.parametrize("mount", ["data:/data", "/data", "./data:/data"])
 def test_the_tasks_overlap_without_a_change_to_their_template(tmp_path, mount):
     made = convert(tmp_path, f"image: web, volumes: ['{mount}']")
-    earlier = convert(tmp_path, f"image: web, volumes: ['{mount}']", feature_level="0.6")
+    stop_first = Converted(tmp_path, f"services: {{web: {{image: web, volumes: ['{mount}']}}}}\nvolumes: {{data: }}")
     assert made["web"]["rollout"] == {**START_FIRST, "overlapVolumes": True}
-    assert made["web"]["volumes"] == earlier["web"]["volumes"]
+    assert made["web"]["volumes"] == stop_first["web"]["volumes"]
     assert ORDER in made.said("honoured")
-    assert earlier["web"]["rollout"] == START_FIRST
-    assert "cloudless cluster upgrade --finish" in earlier.said("differs")[ORDER]
 
 
 @pytest.mark.parametrize(("mount", "order"), [("data:/data:ro", "start-first"), ("data:/data", "stop-first")])

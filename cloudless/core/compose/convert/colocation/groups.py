@@ -9,12 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import combinations
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.colocation.links import Drafts, Link, find_links, find_shared_claims, join_names
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, ServiceGroup
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.placement import (
-    NODE_LABEL,
     accepts_labels,
     has_explicit_placement,
     is_global,
@@ -46,22 +44,16 @@ def find_groups(drafts: Drafts, facts: DeploymentFacts, *, stack: bool) -> tuple
     return groups, warnings
 
 
-def assign_groups(groups: Sequence[ServiceGroup], drafts: Drafts, facts: DeploymentFacts) -> Iterator[str]:
-    """Add the placement groups to the manifests, and yield a warning for each group that may not stay together."""
+def assign_groups(groups: Sequence[ServiceGroup], drafts: Drafts) -> Iterator[str]:
+    """Add the placement groups to the manifests, and yield a warning for each group that cannot stay together."""
     for group in groups:
         members = [drafts[service] for service in group.services]
-        for draft in members if facts.supports(feature_gates.COMPOSE_PLACEMENT) else ():
+        for draft in members:
             _join_group(draft, group.name)
-        pins = {list_required_labels(draft).get(NODE_LABEL) for draft in members}
         if separated := _find_separated(members):
             yield (
                 f"the placement of services {join_names(separated)} puts them on different nodes, although "
                 f"{group.describe()}; give them the same `deploy.placement.constraints`"
-            )
-        elif not facts.supports(feature_gates.COMPOSE_PLACEMENT) and (None in pins or len(pins) > 1):
-            yield (
-                f"services {join_names(group.services)} may run on different nodes, although {group.describe()}; to "
-                "keep them on one node, run `cloudless cluster upgrade --finish` and deploy the project again"
             )
 
 

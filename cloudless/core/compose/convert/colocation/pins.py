@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.colocation.groups import is_spread
 from cloudless.core.compose.convert.colocation.links import Drafts, list_gateway_names
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, ServiceGroup
@@ -25,11 +24,7 @@ def pin_to_mounts(drafts: Drafts, facts: DeploymentFacts) -> None:
     """Pin the services that mount host paths or Docker volumes, unless the Compose file selects their nodes."""
     for draft in drafts.values():
         if draft.node_mounts and not has_explicit_placement(draft):
-            partners = [
-                other
-                for other in drafts.values()
-                if facts.supports(feature_gates.COMPOSE_PLACEMENT) and _shares_mount(draft, other)
-            ]
+            partners = [other for other in drafts.values() if _shares_mount(draft, other)]
             _pin_to_mounts(draft, partners, facts)
 
 
@@ -87,12 +82,7 @@ def _pin_to_gateway(draft: ManifestDraft, members: Sequence[ManifestDraft], fact
     The node is the local or only node. However, a deployed service stays where it is, and so does its data.
     """
     node, default = list_required_labels(draft).get(NODE_LABEL, ""), (facts.nodes or {}).get(draft.service.key, "")
-    if (
-        not node
-        and default
-        and facts.supports(feature_gates.COMPOSE_PLACEMENT)
-        and not any(map(has_explicit_placement, members))
-    ):
+    if not node and default and not any(map(has_explicit_placement, members)):
         node = _find_deployed_pin(draft, facts)
         if not node and not _needs_several_nodes(draft, facts):
             node = next(_list_current_nodes(draft, members, facts), default)

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.container import parse_user
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.placement import read_extension
 
-UPGRADE_REQUIRED = f"feature level {feature_gates.RUNS} is required; run `cloudless cluster upgrade --finish`"
 JOBS_UNSUPPORTED = (
     "Compose's experimental `jobs` section is not supported: define the job as a service with "
     '`x-cloudless: {schedule: {cron: "0 3 * * *"}}`, or use `pre_start` for a step that runs before each deployment'
@@ -22,10 +19,8 @@ _HOOK_DIFFERENCE = (
 )
 
 
-def convert_pre_start(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+def convert_pre_start(draft: ManifestDraft) -> None:
     for index, step in enumerate(draft["pre_start"]):
-        if not facts.supports(feature_gates.RUNS):
-            step.reject(UPGRADE_REQUIRED)
         # `draft.add` would drop a step that repeats an earlier step.
         draft.spec.setdefault("preDeploy", []).append(_convert_step(step, f"preDeploy[{index}]"))
 

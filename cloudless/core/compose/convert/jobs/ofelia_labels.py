@@ -12,10 +12,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.convert.jobs.hooks_and_schedules import UPGRADE_REQUIRED
 from cloudless.core.compose.convert.traefik.labels import Options, is_true
 from cloudless.core.compose.convert.traefik.own_traefik import KEEP_KEY
 from cloudless.core.compose.names import to_object_name
@@ -109,8 +107,6 @@ def _group_labels(service: ComposeSetting) -> Iterator[tuple[ComposeSetting, str
 
 
 def _require_replaceable(schedulers: list[ComposeSetting], facts: DeploymentFacts) -> None:
-    if not facts.supports(feature_gates.RUNS):
-        raise UserError(UPGRADE_REQUIRED)
     for scheduler in schedulers:
         if _has_own_configuration(scheduler):
             raise UserError(f"service {scheduler.key} has a configuration file or global settings; use only job labels")

@@ -23,7 +23,7 @@ def add_routed_defaults(draft: ManifestDraft, spec: WorkloadSpec, drafts: Iterab
         draft.put("rollout.preferStartFirst", True)
     # A sidecar may be the one that listens on the routed port, and it may wait until this service is ready.
     if "readinessProbe" not in explicit and not any(_joins_network(other, draft) for other in drafts):
-        # An older agent keeps checking a ready task. The threshold prevents it from withdrawing a busy one.
+        # Deployed services store this threshold, so changing it would replace their tasks.
         port_check = {"tcp": {"port": ports[0]}, "preferImage": True, "failureThreshold": THRESHOLD_MAX}
         probe = draft.spec.get("readinessProbe") or port_check
         draft.put("readinessProbe", {**probe, "requiredPorts": ports})

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.volumes.database_server_identity import starts_database_server
 
 
-def convert_update_order(draft: ManifestDraft, facts: DeploymentFacts) -> None:
+def convert_update_order(draft: ManifestDraft) -> None:
     """Let the tasks of a service overlap although they write to volumes, as in Swarm.
 
     Call this after converting the service's mounts and namespaces.
@@ -22,12 +20,6 @@ def convert_update_order(draft: ManifestDraft, facts: DeploymentFacts) -> None:
         order.mark_different(f"the old task of {kind} always stops before its replacement starts")
     elif not mounts:
         return
-    elif not facts.supports(feature_gates.VOLUME_OVERLAP):
-        if not all(mount.get("shared") for mount in mounts):
-            order.mark_different(
-                "the old task stops first because the service writes to a volume; to start the new task first, run "
-                "`cloudless cluster upgrade --finish`"
-            )
     elif reason := _find_conflict(draft):
         rollout = draft.spec["rollout"]
         rollout["maxSurge"], rollout["maxUnavailable"] = 0, rollout["maxSurge"]

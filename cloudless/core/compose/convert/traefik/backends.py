@@ -15,7 +15,6 @@ from cloudless.core.compose.convert.traefik.labels import (
     group_labels,
     is_true,
     read_names,
-    require_load_balancer_level,
 )
 
 _PROTOCOLS = {"http": {}, "h2c": {"protocol": "GRPC"}, "https": {"protocol": "HTTPS"}}
@@ -41,7 +40,7 @@ def convert_backend(draft: ManifestDraft, router: Options, facts: DeploymentFact
     port, scheme = (options.get(f"loadbalancer.server.{key}") for key in ("port", "scheme"))
     number = int(port.value) if port and is_number(port.value) else _guess_port(draft, router["rule"], facts)
     protocol = _PROTOCOLS.get(scheme.value, {}) if scheme else {}
-    return {"port": declare_port(draft, number, "tcp")["name"], **protocol, **_convert_sticky(options, facts)}
+    return {"port": declare_port(draft, number, "tcp")["name"], **protocol, **_convert_sticky(options)}
 
 
 def _report_option(option: str, setting: ComposeSetting) -> None:
@@ -65,14 +64,12 @@ def _report_option(option: str, setting: ComposeSetting) -> None:
             )
 
 
-def _convert_sticky(options: Options, facts: DeploymentFacts) -> dict[str, Any]:
+def _convert_sticky(options: Options) -> dict[str, Any]:
     """Return the route fields for sticky sessions. As in Traefik, any cookie option enables them."""
     labels = {option: setting for option, setting in options.items() if option.startswith(_STICKY)}
     switches = (labels[option] for option in (_STICKY, f"{_STICKY}.cookie") if option in labels)
     if not labels or not all(map(is_true, switches)):
         return {}
-    for label in labels.values():
-        require_load_balancer_level(label, facts, "sticky sessions")
     name = labels.get(f"{_STICKY}.cookie.name")
     return {"sticky": True, "stickyCookie": str(name.value) if name else ""}
 

@@ -20,8 +20,7 @@ _UNPUBLISHED = "Traefik publishes no port, so a tunnel or another proxy may have
 def review_restrictions(traefik: ComposeSetting, routed: list[str], facts: DeploymentFacts) -> Iterator[str]:
     """Reject the first deployment of the `routed` services until the user has chosen whether to keep Traefik.
 
-    Yields a warning instead if the routes are already public, or if there is no cluster to deploy to. Projects from
-    before safe releases also get the warning, because a script that runs `down` and `up` must not leave them down.
+    Yields a warning instead if the routes are already public, or if there is no cluster to deploy to.
     """
     if traefik[KEEP_KEY] or (risk := next(_list_risks(traefik), None)) is None:
         return
@@ -30,7 +29,7 @@ def review_restrictions(traefik: ComposeSetting, routed: list[str], facts: Deplo
         f"{reason}, and the routes of {', '.join(routed)} are public in cloudless. Add `{KEEP_KEY}: false` to service "
         f"{traefik.key} to accept public routes, or `{KEEP_KEY}: true` to run your own Traefik"
     )
-    if facts.nodes is not None and facts.safe_releases and facts.deployed.keys().isdisjoint(routed):
+    if facts.nodes is not None and facts.deployed.keys().isdisjoint(routed):
         setting.reject(message)
     else:
         yield message

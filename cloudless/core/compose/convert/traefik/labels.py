@@ -8,9 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 
 PREFIX = "traefik."
 CONVERTED_TO_INGRESS = "becomes part of spec.ingress"
@@ -46,14 +44,6 @@ def read_names(setting: ComposeSetting | None) -> list[str]:
 
 def is_true(setting: ComposeSetting | None) -> bool:
     return setting is not None and str(setting.value).lower() in ("true", "1")
-
-
-def require_load_balancer_level(label: ComposeSetting, facts: DeploymentFacts, features: str) -> None:
-    """Reject a label if the feature level of the cluster does not support `features`."""
-    if not facts.supports(feature_gates.LOAD_BALANCERS):
-        label.reject(
-            f"{features} require feature level {feature_gates.LOAD_BALANCERS}; run `cloudless cluster upgrade --finish`"
-        )
 
 
 def is_enabled(service: ComposeSetting, *, by_default: bool) -> bool:

@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, Prerequisites, SecretOrConfig
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
@@ -28,7 +27,6 @@ from cloudless.core.compose.convert.traefik.labels import (
     list_labels,
     read_names,
     redirects_all,
-    require_load_balancer_level,
 )
 from cloudless.core.compose.convert.traefik.middlewares import MiddlewareEffects, find_effects, split_list
 from cloudless.core.compose.convert.traefik.own_traefik import KEEP_TRAEFIK_HINT, keeps_traefik
@@ -168,7 +166,6 @@ class RouterConverter:
                 headers = ", ".join(match.excluded_headers)
                 rule.mark_different(f"routes cannot match headers, so requests with {headers} also match", "ingress")
             if not match.host:
-                require_load_balancer_level(rule, self._facts, "routers without a host")
                 rule.mark_different(_ANY_HOST_ROUTE, "ingress")
         return routed
 
@@ -179,7 +176,7 @@ class RouterConverter:
             "stripPath": bool(effects.stripped),
             **convert_backend(draft, options, self._facts),
             "requestHeaders": effects.request_headers,
-            "compress": self._convert_compression(effects.compress),
+            "compress": effects.compress is not None,
         }
         if effects.stripped and match.path not in effects.stripped and not redirect:
             options.get("middlewares", options["rule"]).reject(
@@ -194,12 +191,6 @@ class RouterConverter:
             "maxBodySize": format_bytes(effects.body_bytes_max) if effects.body_bytes_max and not redirect else "",
         }
         return {name: value for name, value in fields.items() if value} | _convert_restrictions(effects)
-
-    def _convert_compression(self, label: ComposeSetting | None) -> bool:
-        if label is not None and not self._facts.supports(feature_gates.PRIVATE_ROUTES):
-            label.mark_different(f"responses are not compressed before feature level {feature_gates.PRIVATE_ROUTES}")
-            return False
-        return label is not None
 
     def _store_logins(self, logins: ComposeSetting) -> str:
         name = to_object_name(f"logins-{logins.key.split('.')[3]}")

@@ -6,6 +6,6 @@ The leader commits the same transaction as a manual rollback, and the workloads 
 When a new version may have changed a volume's data, the leader stores that fact in the release, because the task may
 crash afterward. A release that replaces an unfinished release inherits these protections and its target.
 
-The project record stores whether safe releases are the default. The converter turns that default into ordinary manifest
-fields, so the manifests of an existing project do not change until it opts in.
+The converter expresses safe releases as ordinary manifest fields, so a stored release keeps the behavior with which it
+was deployed.
 """

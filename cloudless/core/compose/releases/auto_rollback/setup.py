@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.releases.auto_rollback.data_safety import is_downgrade, update_protections
 from cloudless.core.compose.releases.auto_rollback.mounted_files import differs_only_in_single_files, measure_startup_ms
 from cloudless.core.compose.releases.rollback_target import exclude_reverted
 from cloudless.core.compose.releases.service_state import ServiceState, observe_services
 from cloudless.core.compose.releases.services import Services, is_stopped, list_services, map_released, stays_stopped
 from cloudless.core.model import AutoRollback, ProtectedService, ReleaseSummary, WorkloadRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.core.versions import has_reached
 
 
 def build_auto_rollback(
@@ -25,7 +23,7 @@ def build_auto_rollback(
     now_ms: int,
     removed: Collection[str],
 ) -> AutoRollback | None:
-    """Return None if the project has not opted in, is not running, or has no release that is known to work.
+    """Return None if the project has no safe releases, is not running, or has no release that is known to work.
 
     `removed` lists the orphans that the command has removed before its apply.
     """
@@ -46,7 +44,7 @@ def build_auto_rollback(
     orphans = (name for name in map_released(view, namespace, previous.number) if name in removed)
     gone = tuple(sorted({*deployed, *orphans} - services.keys()))
     if previous.has_succeeded or _are_working(states, workloads):
-        startup_ms = 0 if gone else _predict_startup_ms(view, states, {name: services[name] for name in workloads})
+        startup_ms = 0 if gone else _predict_startup_ms(states, {name: services[name] for name in workloads})
         return AutoRollback(target_number=previous.number, workloads=workloads, removed=gone, startup_ms=startup_ms)
     succeeded = (release.number for release in exclude_reverted(earlier) if release.has_succeeded)
     if not (number := inherited.target_number or next(succeeded, 0)):
@@ -63,9 +61,9 @@ def build_auto_rollback(
     )
 
 
-def _predict_startup_ms(view: View, states: Mapping[str, ServiceState], changed: Services) -> int:
+def _predict_startup_ms(states: Mapping[str, ServiceState], changed: Services) -> int:
     """Return the services' last startup time if a release changes only their configuration files, and otherwise 0."""
-    if not has_reached(feature_level_of(view), feature_gates.FILE_ROLLBACKS) or changed.keys() - states.keys():
+    if changed.keys() - states.keys():
         return 0
     specs = [(record.spec, states[name].record.spec) for name, record in changed.items()]
     if all(same_task_template(*pair) for pair in specs) or not all(
