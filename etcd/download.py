@@ -1,7 +1,7 @@
-"""Download a file over HTTP, with support for proxies, redirects and resuming.
+"""Download a file over HTTP, with support for proxies, redirects and resuming. A `file://` URL is copied.
 
 - If the server does not respond in time, the download fails with Unreachable and is not retried.
-- If the connection breaks or stalls for 30 s, the download resumes. It is retried up to three times without progress.
+- If the connection breaks or stalls, the download resumes. It is retried up to three times without progress.
 - If the server rejects the request (for example with 404 or 403), the download fails with DownloadFailed.
 
 A partial download stays in the target file so that the next call can resume it. The caller must verify the content.
@@ -9,31 +9,28 @@ A partial download stays in the target file so that the next call can resume it.
 
 from __future__ import annotations
 
-import base64
-import http.client
 import math
-import queue
-import ssl
-import threading
 import time
-import urllib.error
-import urllib.request
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from contextlib import closing
+from http import HTTPStatus
 from pathlib import Path
-from typing import Any
-from urllib.parse import unquote, urlsplit, urlunsplit
+from typing import TYPE_CHECKING
+from urllib.parse import unquote, unquote_to_bytes, urlsplit, urlunsplit
 
 from cloudless.etcd.progress import ProgressReporter
-from cloudless.etcd.proxies import ProxyUnusable, find_proxy
+from cloudless.etcd.web_requests import describe_failure, find_proxy, send_get
+
+if TYPE_CHECKING:
+    from requests import Response
 
 RESPONSE_TIMEOUT_S = 30.0
-"""The default time to wait for a response when no alternative source exists.
+"""The default time to wait for a response, or for more data, when no alternative source exists.
 
 It is long because a proxy may buffer the whole file before forwarding it.
 """
 _CONNECT_TIMEOUT_S = 4.0
-_READ_TIMEOUT_S = 30.0
+"""Short, so that the server's next address is tried soon. Many home networks have broken IPv6 connectivity."""
 _ATTEMPTS_MAX = 4
 _RETRY_DELAY_S = 1.0
 _SIZE_MAX_BYTES = 256 * 1024**2
@@ -76,14 +73,11 @@ def download(
     """
     deadline_s = time.monotonic() + timeout_s
     report(step)
-    try:
-        with closing(_download(url, target, step, response_timeout_s)) as updates:
-            for current_step, amount in updates:
-                if time.monotonic() >= deadline_s:
-                    raise DownloadFailed(f"{_describe_server(url)}: the download took longer than {timeout_s:g} s")
-                report(current_step, amount)
-    except ProxyUnusable as error:
-        raise DownloadFailed(str(error)) from error
+    with closing(_download(url, target, step, response_timeout_s)) as updates:
+        for current_step, amount in updates:
+            if time.monotonic() >= deadline_s:
+                raise DownloadFailed(f"{_describe_server(url)}: the download took longer than {timeout_s:g} s")
+            report(current_step, amount)
 
 
 def _download(url: str, target: Path, step: str, response_timeout_s: float) -> _ProgressUpdates:
@@ -107,117 +101,77 @@ def _download(url: str, target: Path, step: str, response_timeout_s: float) -> _
 
 
 def _transfer(url: str, target: Path, step: str, response_timeout_s: float) -> _ProgressUpdates:
+    if urlsplit(url).scheme == "file":
+        yield from _save(_read_file(url), url, target, step)
+        return
     offset = _size_of(target)
     with _open(url, offset, response_timeout_s) as response:
-        resumed = getattr(response, "status", None) == http.client.PARTIAL_CONTENT
-        downloaded_bytes = offset if resumed else 0
-        length = response.headers.get("Content-Length")
-        total = downloaded_bytes + int(length) if length else 0
-        with target.open("ab" if resumed else "wb") as file:
-            while chunk := _read(response):
-                file.write(chunk)
-                downloaded_bytes += len(chunk)
-                if downloaded_bytes > _SIZE_MAX_BYTES:
-                    raise DownloadFailed(
-                        f"{_describe_server(url)}: the file is larger than {_SIZE_MAX_BYTES // _MB} MB"
-                    )
-                of_total = f" of {total / _MB:.0f}" if total else ""
-                yield step, f"{downloaded_bytes / _MB:.0f}{of_total} MB"
-        if downloaded_bytes < total:
-            raise _TransferInterrupted(
-                f"the connection was lost after {downloaded_bytes / _MB:.0f} of {total / _MB:.0f} MB"
-            )
+        kept_bytes = offset if response.status_code == HTTPStatus.PARTIAL_CONTENT else 0
+        length = response.raw.length_remaining
+        yield from _save(_read_body(response), url, target, step, kept_bytes, kept_bytes + length if length else 0)
 
 
-def _read(response: Any) -> bytes:
+def _save(
+    chunks: Iterator[bytes], url: str, target: Path, step: str, kept_bytes: int = 0, total_bytes: int = 0
+) -> _ProgressUpdates:
+    of_total = f" of {total_bytes / _MB:.0f}" if total_bytes else ""
+    with target.open("ab") as file:
+        file.truncate(kept_bytes)
+        size_bytes = kept_bytes
+        for chunk in chunks:
+            size_bytes += file.write(chunk)
+            if size_bytes > _SIZE_MAX_BYTES:
+                raise DownloadFailed(f"{_describe_server(url)}: the file is larger than {_SIZE_MAX_BYTES // _MB} MB")
+            yield step, f"{size_bytes / _MB:.0f}{of_total} MB"
+
+
+def _read_file(url: str) -> Iterator[bytes]:
+    path = Path(unquote(urlsplit(url).path))
     try:
-        chunk: bytes = response.read1(_CHUNK_BYTES)  # `read` would block until a slow server fills the chunk.
-    except TimeoutError as error:
-        raise _TransferInterrupted(f"no data was received for {_READ_TIMEOUT_S:g} s") from error
-    except (OSError, http.client.HTTPException) as error:
-        raise _TransferInterrupted(f"the connection was lost: {error}") from error
-    return chunk
+        with path.open("rb") as file:
+            while chunk := file.read(_CHUNK_BYTES):
+                yield chunk
+    except OSError as error:
+        raise DownloadFailed(f"{path} cannot be read: {error.strerror}") from error
 
 
-def _open(url: str, offset: int, response_timeout_s: float) -> Any:
-    """Request the content of `url` from the given byte offset and return the response."""
+def _read_body(response: Response) -> Iterator[bytes]:
+    from urllib3.exceptions import HTTPError
+
     try:
-        return _send_request(url, offset, response_timeout_s)
-    except urllib.error.HTTPError as error:
-        error.close()
-        if error.code == http.client.REQUESTED_RANGE_NOT_SATISFIABLE and offset:
-            return _open(url, 0, response_timeout_s)  # the remote file differs from the partial download
-        status_message = f"responded with {error.code} {error.reason}"
-        if error.code in _RETRYABLE_STATUSES:
-            raise _TransferInterrupted(status_message) from error
-        raise DownloadFailed(f"{_describe_server(url)} {status_message} for {_strip_credentials(url)}") from error
-    except (OSError, http.client.HTTPException) as error:
-        reason = error.reason if isinstance(error, urllib.error.URLError) else error
-        if isinstance(reason, ssl.SSLCertVerificationError):
-            certificate_error = f"the server's certificate is not trusted: {reason.verify_message}"
-            reason = f"{certificate_error} (check the system clock and that ca-certificates is installed)"
-        raise Unreachable(
-            f"{_describe_server(url)} cannot be reached: {getattr(reason, 'strerror', None) or reason}"
-        ) from error
+        # `iter_content` would block until a slow server fills the chunk.
+        while chunk := response.raw.read1(_CHUNK_BYTES):
+            yield chunk
+    except HTTPError as error:
+        raise _TransferInterrupted(f"the connection was lost: {describe_failure(error)}") from error
 
 
-class _Connection(http.client.HTTPSConnection):
-    """An HTTPS connection with a short connect timeout, so that it quickly tries the server's next address.
+def _open(url: str, offset: int, response_timeout_s: float) -> Response:
+    """Request the content of `url` from the given byte offset and return the response.
 
-    Many home networks have broken IPv6 connectivity.
+    Credentials in the URL are not sent to another server after a redirect.
     """
+    from requests import ReadTimeout
 
-    def connect(self) -> None:
-        self.timeout, read_timeout = _CONNECT_TIMEOUT_S, self.timeout
-        super().connect()
-        self.timeout = read_timeout
-        self.sock.settimeout(read_timeout)
-
-
-class _Handler(urllib.request.HTTPSHandler):
-    def https_open(self, request: urllib.request.Request) -> Any:
-        return self.do_open(_Connection, request)
-
-
-def _send_request(url: str, offset: int, response_timeout_s: float) -> Any:
-    """Send the request in a separate thread and wait a limited time for the response.
-
-    A socket timeout is not enough, because it does not cover a DNS server that fails to respond.
-    """
-    request = _build_request(url, offset)
-    proxy_handler = urllib.request.ProxyHandler({}) if find_proxy(url) == "" else urllib.request.ProxyHandler()
-    opener = urllib.request.build_opener(proxy_handler, _Handler)
-    responses: queue.SimpleQueue[Any] = queue.SimpleQueue()
-
-    def ask() -> None:
-        try:
-            responses.put(opener.open(request, timeout=_READ_TIMEOUT_S))
-        except Exception as error:  # re-raised below in the waiting thread
-            responses.put(error)
-
-    threading.Thread(target=ask, name="etcd-download", daemon=True).start()
-    try:
-        response = responses.get(timeout=response_timeout_s)
-    except queue.Empty:
-        raise TimeoutError(f"no response within {response_timeout_s:g} s") from None
-    if isinstance(response, Exception):
-        raise response
-    return response
-
-
-def _build_request(url: str, offset: int) -> urllib.request.Request:
-    """Build the HTTP request for `url`.
-
-    Credentials in the URL are sent only to that server, and not to redirect targets.
-    """
+    headers = {"Range": f"bytes={offset}-"} if offset else {}
     parts = urlsplit(url)
-    request = urllib.request.Request(_strip_credentials(url), headers={"User-Agent": "cloudless"})
-    if offset:
-        request.add_header("Range", f"bytes={offset}-")
-    if parts.username:
-        credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-        request.add_unredirected_header("Authorization", "Basic " + base64.b64encode(credentials.encode()).decode())
-    return request
+    login = (unquote_to_bytes(parts.username), unquote_to_bytes(parts.password or "")) if parts.username else None
+    timeouts_s = (_CONNECT_TIMEOUT_S, response_timeout_s)
+    try:
+        response = send_get(_strip_credentials(url), find_proxy(url), headers=headers, auth=login, timeout=timeouts_s)
+    except (OSError, ValueError) as error:
+        is_silent = isinstance(error, ReadTimeout)
+        reason = f"no response within {response_timeout_s:g} s" if is_silent else describe_failure(error)
+        raise Unreachable(f"{_describe_server(url)} cannot be reached: {reason}") from error
+    if response.ok:
+        return response
+    response.close()
+    if response.status_code == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE and offset:
+        return _open(url, 0, response_timeout_s)  # the remote file differs from the partial download
+    status_message = f"responded with {response.status_code} {response.reason}"
+    if response.status_code in _RETRYABLE_STATUSES:
+        raise _TransferInterrupted(status_message)
+    raise DownloadFailed(f"{_describe_server(url)} {status_message} for {_strip_credentials(url)}")
 
 
 def _strip_credentials(url: str) -> str:
@@ -230,8 +184,8 @@ def _describe_server(url: str) -> str:
     """Describe the server, and the proxy if one is used, for an error message."""
     parts = urlsplit(url)
     name = parts.netloc.rpartition("@")[2] or parts.path
-    proxy = find_proxy(url)
-    return f"{name} (through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]})" if proxy else name
+    proxy = find_proxy(url).rpartition("@")[2].rpartition("//")[2].rstrip("/")
+    return f"{name} (through the proxy {proxy})" if proxy else name
 
 
 def _size_of(path: Path) -> int:

@@ -15,27 +15,19 @@ from __future__ import annotations
 import base64
 import json
 import re
-from http.client import HTTPException
-from typing import Any
-from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode, urlsplit
-from urllib.request import HTTPRedirectHandler, ProxyHandler, Request, build_opener
+
+from urllib3.exceptions import HTTPError
 
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.errors import Denied
+from cloudless.etcd.web_requests import describe_failure, find_proxy, send_get
 
 TIMEOUT_S = 5.0
 TOKEN_BYTES_MAX = 1024 * 1024
 _HOSTS = {"docker.io": "registry-1.docker.io"}
 _LOCAL = re.compile(r"localhost|127(\.\d+){3}|::1")
 _PARAMETER = re.compile(r'(\w+)="([^"]*)"')
-
-
-class _NoRedirects(HTTPRedirectHandler):
-    """Disables redirects, which could send the password to another server."""
-
-    def redirect_request(self, *_: Any) -> None:
-        return None
 
 
 def check_login(registry: str, username: str, password: str) -> str:
@@ -49,9 +41,8 @@ def check_login(registry: str, username: str, password: str) -> str:
     for scheme in schemes:
         try:
             return _check(f"{scheme}://{host}/v2/", registry, username, password)
-        except (URLError, HTTPException, OSError, ValueError) as error:
-            reason = getattr(error, "reason", error)
-            first_error = first_error or getattr(reason, "strerror", "") or str(reason)
+        except (OSError, HTTPError, ValueError) as error:
+            first_error = first_error or describe_failure(error)
     return f"the registry is not reachable from this machine: {escape_controls(first_error)}"
 
 
@@ -130,15 +121,12 @@ def _read_token(body: bytes) -> str:
 
 def _http_get(url: str, authorization: str = "") -> tuple[int, str, bytes]:
     """Send a GET request and return the status code, the authentication challenge and the response body."""
-    request = Request(url, headers={"Authorization": authorization} if authorization else {})
-    # Bypass proxies for plain HTTP, because a proxy could read the password.
-    direct = [ProxyHandler({})] if url.startswith("http://") else []
-    try:
-        with build_opener(_NoRedirects, *direct).open(request, timeout=TIMEOUT_S) as response:
-            return response.status, "", response.read(TOKEN_BYTES_MAX)
-    except HTTPError as error:
-        with error:
-            return error.code, _choose_challenge(error.headers.get_all("WWW-Authenticate", [])), b""
+    headers = {"Authorization": authorization} if authorization else {}
+    # A proxy for plain HTTP could read the password, and a redirect could send it to another server.
+    proxy = find_proxy(url) if url.startswith("https://") else ""
+    with send_get(url, proxy, headers=headers, timeout=TIMEOUT_S, allow_redirects=False) as response:
+        challenge = _choose_challenge(response.raw.headers.getlist("WWW-Authenticate"))
+        return response.status_code, challenge, response.raw.read(TOKEN_BYTES_MAX)
 
 
 def _choose_challenge(challenges: list[str]) -> str:

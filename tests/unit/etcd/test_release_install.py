@@ -9,6 +9,7 @@ import os
 import platform
 import random
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -197,12 +198,48 @@ def test_a_certificate_is_verified_also_through_a_proxy(server, tmp_path, monkey
         secure.close()
 
 
-def test_a_password_in_the_address_goes_to_the_mirror_and_not_where_it_redirects_to(server, tmp_path, release):
+@pytest.mark.parametrize(("login", "header"), [("me:p%40ss", "Basic bWU6cEBzcw=="), ("token", "Basic dG9rZW46")])
+def test_a_password_in_the_address_goes_to_the_mirror_and_not_where_it_redirects_to(
+    server, tmp_path, release, login, header
+):
     path = f"/v3.5.33/{release.file_name}"
-    server.files["/store"] = server.files[path]
-    server.redirects[path] = server.url + "/store"
-    fetch_best_release(tmp_path, {"CLOUDLESS_ETCD_RELEASE_URL": server.url.replace("//", "//me:p%40ss@")})
-    assert [headers.get("authorization") for _, headers in server.asked] == ["Basic bWU6cEBzcw==", None]
+    with closing(ReleaseServer()) as store:
+        store.files["/store"] = server.files[path]
+        server.redirects[path] = store.url + "/store"
+        fetch_best_release(tmp_path, {"CLOUDLESS_ETCD_RELEASE_URL": server.url.replace("//", f"//{login}@")})
+    assert [headers.get("authorization") for _, headers in server.asked + store.asked] == [header, None]
+
+
+def test_a_netrc_file_is_ignored(server, tmp_path, monkeypatch):
+    (tmp_path / "netrc").write_text("default login me password secret\n")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    fetch_best_release(tmp_path / "cache", {"CLOUDLESS_ETCD_RELEASE_URL": server.url})
+    assert [headers.get("authorization") for _, headers in server.asked] == [None]
+
+
+@pytest.mark.parametrize("proxy", ["socks5://me:secret@127.0.0.1:1", "http://me:secret@127.0.0.1:port"])
+def test_an_unusable_proxy_is_named_without_its_password(server, tmp_path, monkeypatch, proxy):
+    monkeypatch.setenv("http_proxy", proxy)
+    monkeypatch.setenv("no_proxy", "example.test")
+    with pytest.raises(FetchFailed, match=r"through the proxy 127\.0\.0\.1.*not a valid HTTP or HTTPS URL") as caught:
+        fetch_best_release(tmp_path, {"CLOUDLESS_ETCD_RELEASE_URL": server.url})
+    assert "secret" not in str(caught.value)
+
+
+def test_a_mirror_can_be_a_directory(tmp_path, release, archive):
+    file = tmp_path / "my mirror/v3.5.33" / release.file_name
+    settings = {"CLOUDLESS_ETCD_RELEASE_URL": (tmp_path / "my mirror").as_uri()}
+    with pytest.raises(FetchFailed, match=f"{file} cannot be read: No such file"):
+        fetch_best_release(tmp_path / "cache", settings)
+    file.parent.mkdir(parents=True)
+    file.write_bytes(archive)
+    assert fetch_best_release(tmp_path / "cache", settings)[0].read_bytes() == PROGRAM
+
+
+def test_a_download_stops_at_the_size_limit(server, tmp_path, monkeypatch):
+    monkeypatch.setattr("cloudless.etcd.download._SIZE_MAX_BYTES", 1000)
+    with pytest.raises(FetchFailed, match="the file is larger than"):
+        fetch_best_release(tmp_path, {"CLOUDLESS_ETCD_RELEASE_URL": server.url})
 
 
 def test_a_server_that_does_not_answer_is_given_up_soon_and_once(tmp_path, release, monkeypatch):

@@ -54,5 +54,5 @@ async def test_without_tls_it_is_plain() -> None:
         assert (await asyncio.to_thread(fetch_text, address, "/metrics", 5.0, 1000)).startswith("up 1")
     finally:
         await server.stop()
-    with pytest.raises(ConnectionRefusedError):
+    with pytest.raises(OSError, match="Connection refused"):
         await asyncio.to_thread(fetch_text, address, "/metrics", 5.0, 1000)
