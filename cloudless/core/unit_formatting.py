@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10))
+BINARY_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10))
+DECIMAL_UNITS = (("GB", 10**9), ("MB", 10**6), ("kB", 10**3))
 
 
-def size(count_bytes: int) -> str:
-    for unit, factor in _UNITS:
+def size(count_bytes: int, units: tuple[tuple[str, int], ...] = BINARY_UNITS) -> str:
+    for unit, factor in units:
         if count_bytes >= factor:
             return f"{count_bytes / factor:.1f} {unit}"
     return f"{count_bytes} B"

@@ -22,11 +22,11 @@ def write_durably(path: Path, content: str | bytes) -> None:
 
 
 @contextmanager
-def atomic_writer(path: Path) -> Iterator[BinaryIO]:
+def atomic_writer(path: Path, *, sync: bool = True) -> Iterator[BinaryIO]:
     """Open a temporary file that atomically replaces `path` when the `with` block exits. The file has mode 0600.
 
-    The file is synced and renamed, and then its directory is synced. If the block raises an exception, `path` is
-    unchanged.
+    The file is synced and renamed, and then its directory is synced. Without `sync`, the content survives a crash of
+    the process, but not of the host. If the block raises an exception, `path` is unchanged.
     """
     temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
     temporary.unlink(missing_ok=True)  # a crash may have left a file with a different mode
@@ -34,13 +34,15 @@ def atomic_writer(path: Path) -> Iterator[BinaryIO]:
         handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         with os.fdopen(handle, "wb") as file:
             yield file
-            file.flush()
-            os.fsync(file.fileno())
+            if sync:
+                file.flush()
+                os.fsync(file.fileno())
         temporary.replace(path)
     except BaseException:
         temporary.unlink(missing_ok=True)
         raise
-    sync_directory(path.parent)
+    if sync:
+        sync_directory(path.parent)
 
 
 def remove_durably(path: Path) -> None:

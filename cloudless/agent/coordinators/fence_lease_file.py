@@ -9,6 +9,7 @@ import math
 from contextlib import suppress
 from pathlib import Path
 
+from cloudless.adapters.host.durable_files import atomic_writer
 from cloudless.adapters.host.tmpfs_files import create_parent_dirs, find_memory_dir
 from cloudless.core.tasks.disconnect_timeout import LastContact
 
@@ -33,9 +34,8 @@ class FenceLeaseFile:
         """Replace the file atomically. Raises OSError."""
         if not self._path.parent.exists():
             create_parent_dirs(self._path.parent)
-        temporary = self._path.with_suffix(".new")
-        temporary.write_text(f"{lease.heard_s!r} {lease.boot_id}", encoding="ascii")
-        temporary.replace(self._path)
+        with atomic_writer(self._path, sync=False) as file:
+            file.write(f"{lease.heard_s!r} {lease.boot_id}".encode("ascii"))
 
 
 def find_lease_file(data_dir: Path) -> FenceLeaseFile | None:

@@ -1,15 +1,12 @@
-"""Describe the backup schedule, and parse its interval."""
+"""Describe the backup schedule."""
 
 from __future__ import annotations
 
-import re
-
 from cloudless.cli.options.durations import format_age
 from cloudless.cli.output.object_views import now_ms
-from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import backup_pb2 as pb
 
-_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
+_UNITS_S = {"m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 
 
 def describe_schedule(response: pb.GetBackupScheduleResponse) -> list[tuple[str, str]]:
@@ -50,16 +47,6 @@ def describe_schedule(response: pb.GetBackupScheduleResponse) -> list[tuple[str,
     elif status.last_error:
         rows.append(("damaged", status.last_error))
     return rows
-
-
-def parse_duration_s(text: str) -> int:
-    """Convert a duration such as `90s`, `30m`, `1h`, `1d` or `2w` to seconds. Raises InvalidSpec."""
-    match = re.fullmatch(r"(\d{1,9})([smhdw])", text.strip())
-    if match is None:
-        raise InvalidSpec(
-            [FieldViolation("--every", f"must be a duration in s, m, h, d or w, such as 1h, not {text!r}")]
-        )
-    return int(match[1]) * _UNITS_S[match[2]]
 
 
 def _format_interval(seconds: int) -> str:

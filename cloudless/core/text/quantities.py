@@ -12,6 +12,8 @@ import math
 import re
 from fractions import Fraction
 
+from cloudless.core import unit_formatting
+
 CPU_MILLICORES_MAX = 1_024_000
 MEMORY_MB_MAX = 64 * 1024 * 1024
 STORAGE_MB_MAX = 1024 * 1024 * 1024
@@ -121,10 +123,7 @@ def format_bytes(size: int) -> str:
 
 def format_size(size_bytes: int) -> str:
     """Format a size in bytes with the same decimal units as Docker."""
-    for unit, factor in (("GB", 1e9), ("MB", 1e6), ("kB", 1e3)):
-        if size_bytes >= factor:
-            return f"{size_bytes / factor:.1f} {unit}"
-    return f"{size_bytes} B"
+    return unit_formatting.size(size_bytes, unit_formatting.DECIMAL_UNITS)
 
 
 def _unit_bytes(match: re.Match[str]) -> int:

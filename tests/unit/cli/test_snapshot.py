@@ -193,7 +193,7 @@ def test_schedule_changes_what_is_given_and_leaves_the_rest(coordinator: FakeCoo
     assert len(coordinator.requests) == before + 1, "showing changes nothing"
 
 
-@pytest.mark.parametrize("every", ["", "1", "h", "-1h", "1.5h", "1y"])
+@pytest.mark.parametrize("every", ["", "h", "-1h", "1.5s", "1y"])
 def test_a_duration_that_is_none_is_refused_by_name(coordinator: FakeCoordinator, every: str) -> None:
     assert run(coordinator, "schedule", "--every", every).exit_code == 2
 

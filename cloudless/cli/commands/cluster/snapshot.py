@@ -14,9 +14,11 @@ import click
 
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.backup_key import key_file_option
+from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current, given_options
 from cloudless.cli.options.name_completion import BACKUP
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace, is_given, no_names, text_only
+from cloudless.core import unit_formatting
 
 if TYPE_CHECKING:
     from cloudless.adapters.state_backups.file_format import Header
@@ -64,7 +66,9 @@ def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: boo
         size_bytes, manifest = save_backup(client, file, secret, prove=not quick)
     encryption = "encrypted" if secret else "NOT encrypted"
     document = {"file": str(file), "sizeBytes": size_bytes, "revision": manifest.revision, "encrypted": bool(secret)}
-    show_result(current(), f"{file}: {_format_size(size_bytes)}, revision {manifest.revision}, {encryption}", document)
+    show_result(
+        current(), f"{file}: {unit_formatting.size(size_bytes)}, revision {manifest.revision}, {encryption}", document
+    )
 
 
 def _save_to_target() -> None:
@@ -76,7 +80,7 @@ def _save_to_target() -> None:
         response = store_backup(client)
     backup = response.backup
     summary = (
-        f"backup {backup.name} ({_format_size(backup.size_bytes)}, revision {backup.revision}) is stored in "
+        f"backup {backup.name} ({unit_formatting.size(backup.size_bytes)}, revision {backup.revision}) is stored in "
         f"{backup.location}"
     )
     if response.copied_to:
@@ -120,7 +124,7 @@ def _build_listing(other_locations: dict[str, list[str]]) -> Any:
         columns=[
             Column("NAME", lambda backup: backup.name),
             Column("AGE", lambda backup: format_age(backup.created_at_ms, now_ms())),
-            Column("SIZE", lambda backup: _format_size(backup.size_bytes)),
+            Column("SIZE", lambda backup: unit_formatting.size(backup.size_bytes)),
             Column("REVISION", lambda backup: str(backup.revision)),
             Column("VERIFIED", lambda backup: "yes" if backup.verified else "no"),
             Column("LOCATION", lambda backup: backup.location),
@@ -143,7 +147,9 @@ def fetch(name: str, file: Path | None) -> None:
     options = current()
     size_bytes = fetch_from_any(options, name, file or Path(name))
     show_result(
-        options, f"{file or name}: {_format_size(size_bytes)}", {"file": str(file or name), "sizeBytes": size_bytes}
+        options,
+        f"{file or name}: {unit_formatting.size(size_bytes)}",
+        {"file": str(file or name), "sizeBytes": size_bytes},
     )
 
 
@@ -183,7 +189,7 @@ def _describe_header(header: Header, is_complete: bool) -> list[tuple[str, str]]
         ("verified", "yes, when it was created" if manifest.proven else "no"),
         ("encrypted", "yes" if header.sealing.encrypted else "NO"),
         ("members", ", ".join(member.name for member in manifest.members)),
-        ("parts", "\n".join(f"{part.name}: {_format_size(part.size_bytes)}" for part in manifest.parts)),
+        ("parts", "\n".join(f"{part.name}: {unit_formatting.size(part.size_bytes)}" for part in manifest.parts)),
         ("versions", f"cloudless {manifest.cloudless_version}, etcd {manifest.etcd_version}"),
     ]
 
@@ -317,7 +323,7 @@ def prune(dry_run: bool) -> None:
 
 
 @snapshot.command("schedule", cls=Command)
-@click.option("--every", metavar="DURATION", help="Backup interval, such as 30m, 1h or 1d.")
+@click.option("--every", type=Duration(), metavar="DURATION", help="Backup interval, such as 30m, 1h or 1d.")
 @click.option(
     "--target",
     metavar="PLACE",
@@ -331,7 +337,7 @@ def prune(dry_run: bool) -> None:
 @ignores_namespace("a backup contains all namespaces.")
 @no_names
 def schedule(
-    every: str | None,
+    every: int | None,
     target: str | None,
     keep_last: int | None,
     keep_daily: int | None,
@@ -340,13 +346,13 @@ def schedule(
     enabled: bool | None,
 ) -> None:
     """Show or change the backup schedule. The output includes the result of the last backup."""
-    from cloudless.cli.output.backup_schedule import describe_schedule, parse_duration_s
+    from cloudless.cli.output.backup_schedule import describe_schedule
     from cloudless.cli.output.formats import show_fields, show_plain
     from cloudless.cli.output.serialization import to_plain
     from cloudless.client.operations.backups.state import change_schedule, get_schedule
 
     changes: dict[str, Any] = {
-        "interval_s": parse_duration_s(every) if every is not None else None,
+        "interval_s": every,
         "target": ("" if target == "local" else target),
         "keep_last": keep_last,
         "keep_daily": keep_daily,
@@ -361,8 +367,3 @@ def schedule(
     if options.output in ("json", "yaml"):
         return show_plain(options, to_plain(response))
     show_fields(options, describe_schedule(response))
-
-
-def _format_size(size_bytes: int) -> str:
-    mib = size_bytes / 1024**2
-    return f"{mib:.1f} MiB" if mib >= 0.1 else f"{size_bytes / 1024:.1f} KiB"
