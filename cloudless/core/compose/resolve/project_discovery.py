@@ -91,9 +91,11 @@ def find_name(request: ProjectOptions, scope: Scope, sources: FileLoader) -> Nod
             sources.findings.add_error(NO_LOCATION, ("--project-name" if request.name else NAME_VARIABLE,), message)
         return Node(explicit_name, place)
     file_name = interpolate(name_nodes[-1], scope.variables, sources.findings, ("name",)).value if name_nodes else ""
-    name = _normalize_name(file_name if isinstance(file_name, str) else "") or _normalize_name(
-        basename(scope.directory)
-    )
+    name = _normalize_name(file_name if isinstance(file_name, str) else "")
+    if file_name and isinstance(file_name, str) and not name:
+        message = "is ignored because it has no letters from a to z and no digits; the directory's name is used instead"
+        sources.findings.warn(place, ("name",), message)
+    name = name or _normalize_name(basename(scope.directory))
     if not name:
         message = (
             "cannot derive a project name because the directory name has no letters or digits; set a name "
