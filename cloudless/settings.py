@@ -20,7 +20,7 @@ from cloudless.core.cluster.seeds.common_ports import ADDRESS_GROUPS, move_liste
 from cloudless.core.cluster.seeds.seeds import SeedKind, parse_dns_servers, parse_seed
 from cloudless.core.model import Resources
 from cloudless.core.tasks.node_features import parse_capabilities, parse_labels
-from cloudless.core.text.encodings import decode_text
+from cloudless.core.text.encodings import decode_key_file
 from cloudless.core.text.environment import PREFIX, clean_environment
 from cloudless.core.text.setting_parsers import (
     ENROL_PORT,
@@ -423,7 +423,7 @@ def read_token(text: str, file: Path | None) -> str:
     if text or file is None:
         return text
     try:
-        return decode_text(file.read_bytes()).strip()
+        return decode_key_file(file.read_bytes()).strip()
     except (OSError, ValueError) as error:
         raise BadSettings([FieldViolation("CLOUDLESS_JOIN_TOKEN_FILE", f"cannot read {file}: {error}")]) from error
 

@@ -18,7 +18,6 @@ from cloudless.core.compose.project import KeyPath, SourceLocation
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_tree import MergeMark, Node
 from cloudless.core.compose.resolve.scalars import parse_plain_scalar
-from cloudless.core.text.yaml_diagnostics import diagnose_yaml_error, find_invisible_character
 
 DEPTH_MAX = 64
 VALUES_MAX = 200_000
@@ -29,6 +28,10 @@ _YAML = "tag:yaml.org,2002:"
 _MARKS = {mark.value: mark for mark in (MergeMark.RESET, MergeMark.OVERRIDE)}
 _TEXT_TAGS = ("!", f"{_YAML}str")
 _VALUE_TAGS = tuple(_YAML + kind for kind in ("int", "float", "bool", "null", "map", "seq", "merge", "timestamp"))
+_SYNTAX_HINT = (
+    "check the indentation, replace tabs and no-break spaces with spaces, and quote values that contain `: ` or ` #` "
+    "or that start with a special character such as * or @"
+)
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
@@ -44,18 +47,11 @@ def parse_documents(text: str, file: str, findings: Diagnostics) -> list[Node] |
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         line = mark.line + 1 if mark else 0
-        cause = diagnose_yaml_error(text, line) if mark else diagnose_yaml_error(text)
         problem = getattr(error, "problem", None) or getattr(error, "reason", "")
-        hint = cause or (
-            "check the indentation, and quote values that contain `: ` or ` #` or that start with a special character"
-        )
-        findings.add_error(SourceLocation(file, line), (), f"invalid YAML syntax: {problem}; {hint}")
+        findings.add_error(SourceLocation(file, line), (), f"invalid YAML syntax: {problem}; {_SYNTAX_HINT}")
         return None
     except _FatalParseError as error:
         findings.add_error(error.args[0], (), error.args[1])
-        return None
-    if any(isinstance(document.value, str) for document in documents) and (cause := diagnose_yaml_error(text)):
-        findings.add_error(SourceLocation(file, 0), (), cause)
         return None
     for document in documents:
         reject_misspelled_extensions(document.without(*builder.fragment_keys), findings)
@@ -127,8 +123,10 @@ class _Builder:
                     key.place,
                     "a mapping key is not a string; replace any {{ template }} placeholder with a value, or quote it",
                 )
-            if invisible_character := find_invisible_character(name[:1]):
-                raise _FatalParseError(key.place, f"is indented with {invisible_character}")
+            if not name[:1].isprintable():  # YAML does not treat a no-break space as indentation.
+                raise _FatalParseError(
+                    key.place, f"a key starts with the invisible character U+{ord(name[0]):04X}; indent with spaces"
+                )
             if name in entries:
                 hint = "write `<<: [*a, *b]`" if name == _MERGE else "remove one of the duplicates"
                 self._findings.add_error(

@@ -1,8 +1,7 @@
 """Parse untrusted manifest text that contains one or more YAML or JSON documents.
 
-JSON has a separate parser that is ten times faster, for programs that submit many manifests. Input that the JSON parser
-does not accept, including unusual JSON that is not a valid manifest, falls back to the YAML parser, which reports the
-error.
+JSON has a separate parser, because PyYAML rejects surrogate pairs and a sequence of objects, reads `1e3` as a string,
+and is ten times slower. A text that starts with `{` and is not JSON can still be YAML in flow style.
 
 The parser rejects input that could be more expensive than its size suggests: aliases (a few lines can expand to
 billions of values), deep nesting, more than `TEXT_BYTES_MAX` bytes, and more values than a coordinator can parse
@@ -22,7 +21,6 @@ from typing import Any
 import yaml
 
 from cloudless.core.text.unquoted_scalar import UnquotedScalar
-from cloudless.core.text.yaml_diagnostics import is_compose_text, locate_yaml_error
 from cloudless.errors import FieldViolation, InvalidSpec, TooLarge
 
 TEXT_BYTES_MAX = 1 << 20
@@ -39,6 +37,7 @@ VALUES_MAX = 20_000
 ENV = "env"
 _TYPED = "tag:cloudless,typed:"
 _YAML = "tag:yaml.org,2002:"
+_TOP_LEVEL_KEY = re.compile(r"^(services|apiVersion):", re.MULTILINE)
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
@@ -124,10 +123,6 @@ def load_documents(text: str) -> list[object]:
         raise InvalidSpec([_describe_error(text, error)]) from error
     except (ValueError, RecursionError, OverflowError) as error:
         raise InvalidSpec([FieldViolation("", f"not valid YAML: {error}")]) from error
-    if any(isinstance(document, str) for document in documents):
-        line, cause = locate_yaml_error(text)
-        if cause:
-            raise InvalidSpec([FieldViolation("", cause, line=line)])
     return documents
 
 
@@ -268,17 +263,14 @@ def _yaml_error(problem: str, node: Any) -> yaml.YAMLError:
 
 
 def _describe_error(text: str, error: yaml.YAMLError) -> FieldViolation:
-    if is_compose_text(text):  # Compose allows aliases, merge keys and tags, which manifests do not.
+    top_level_keys = set(_TOP_LEVEL_KEY.findall(text))
+    if top_level_keys == {"services"}:  # Compose allows aliases, merge keys and tags, which manifests do not.
         return FieldViolation(
             "", "this file is a Compose file; use `cloudless compose up` to run its services as workloads"
         )
     mark = getattr(error, "problem_mark", None)
-    line, cause = locate_yaml_error(text, mark.line + 1) if mark else locate_yaml_error(text)
-    message = f"not valid YAML: {_format_error(error)}" + (f"; {cause}" if cause else "")
-    return FieldViolation("", message, line=mark.line + 1 if mark else line)
-
-
-def _format_error(error: yaml.YAMLError) -> str:
-    mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error).splitlines()[0]
-    return f"{problem} (line {mark.line + 1}, column {mark.column + 1})" if mark else str(problem)
+    if mark is None:
+        return FieldViolation("", f"not valid YAML: {problem}")
+    line, column = mark.line + 1, mark.column + 1
+    return FieldViolation("", f"not valid YAML: {problem} (line {line}, column {column})", line=line)

@@ -12,7 +12,7 @@ Left out of the comparison, on both sides:
 
 Read otherwise: a volume whose name is one letter, which Compose takes for a drive of Windows (see the last test).
 We also take some that Compose refuses, where the meaning is plain: a key or `version` that is a number, an item given
-twice, UTF-16. Unknown keys are left for the conversion to refuse.
+twice. Unknown keys are left for the conversion to refuse.
 """
 
 from __future__ import annotations

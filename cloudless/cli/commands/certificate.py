@@ -11,7 +11,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import CERTIFICATE
-from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.secret_input import read_text_value, read_value
 from cloudless.cli.options.unsupported_options import no_names
 from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
@@ -86,12 +86,9 @@ def set_(name: str, files: tuple[str, ...], password_file: str | None, if_revisi
 
 
 def _read_password(password_file: str | None, file: str) -> bytes:
-    from cloudless.core.text.encodings import find_encoding
-
     if password_file is None and not sys.stdin.isatty():
         raise click.UsageError(f"{file} is encrypted; provide its password with `--password-file FILE`")
-    raw = read_value(f"Password of {file}", password_file, FILE_BYTES_MAX)
-    return raw.decode(find_encoding(raw), errors="replace").rstrip("\r\n").encode()
+    return read_text_value(f"Password of {file}", password_file, FILE_BYTES_MAX).rstrip("\r\n").encode()
 
 
 @certificate.command("delete", cls=Command)

@@ -9,7 +9,7 @@ import click
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes, confirm_plan, yes_option
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.secret_input import read_text_value
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
 from cloudless.cli.options.waiting import wait_options
 
@@ -73,7 +73,6 @@ def add(
     The settings that you omit keep their values. The command asks before it removes a project from the zone.
     """
     from cloudless.client.operations.network.public_dns import find_zone, merge_settings, set_zone
-    from cloudless.core.text.encodings import decode_text
     from cloudless.rpc.v1.objects_pb2 import DnsZoneSettings
 
     changes["namespaces"] = None if projects is None else projects.replace(",", " ").split()
@@ -83,10 +82,7 @@ def add(
             raise click.UsageError(f"zone {zone} is new, so --provider and --projects are required")
         stored = existing.settings if existing else DnsZoneSettings()
         settings = merge_settings(stored, changes)
-        try:
-            secret = decode_text(read_value(f"Secret for {zone}", file, SECRET_FILE_BYTES_MAX)).strip()
-        except ValueError as error:
-            raise click.UsageError("the secret is not valid UTF-8 or UTF-16") from error
+        secret = read_text_value(f"Secret for {zone}", file, SECRET_FILE_BYTES_MAX).strip()
         if removed := ", ".join(name for name in stored.namespaces if name not in settings.namespaces):
             confirm_plan(f"--projects omits {removed}. Stop managing their records in zone {zone}?", yes=yes)
         set_zone(client, zone, settings, secret)

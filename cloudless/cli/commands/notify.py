@@ -8,7 +8,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import DESTINATION
-from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.secret_input import read_text_value
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace
 
 URL_FILE_BYTES_MAX = 16_384
@@ -51,13 +51,7 @@ def add(name: str, url: str | None, file: str | None, heartbeat: bool) -> None:
 
 
 def _read_url(name: str, file: str | None) -> str:
-    from cloudless.core.text.encodings import decode_text
-
-    content = read_value(f"URL of {name}", file, URL_FILE_BYTES_MAX)
-    try:
-        return decode_text(content).strip()
-    except ValueError as error:
-        raise click.UsageError("the URL is not valid UTF-8 or UTF-16") from error
+    return read_text_value(f"URL of {name}", file, URL_FILE_BYTES_MAX).strip()
 
 
 @notify.command("list", cls=Command)

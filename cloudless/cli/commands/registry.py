@@ -10,7 +10,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import REGISTRY
-from cloudless.cli.options.secret_input import read_value
+from cloudless.cli.options.secret_input import read_text_value
 
 
 @click.group(cls=LazyGroup, aliases={"rm": "logout"})
@@ -67,21 +67,12 @@ def login(registry: str, username: str, file: str | None, password_stdin: bool, 
         if not username and (file == "-" or not sys.stdin.isatty()):
             raise click.UsageError("cannot prompt for the user name without a terminal; pass it with --username")
         username = username or click.prompt(f"User name at {name}", err=True)
-        password = _decode_password(read_value(f"Password of {username} at {name}", file, PASSWORD_BYTES_MAX))
+        entered = read_text_value(f"Password of {username} at {name}", file, PASSWORD_BYTES_MAX)
+        password = entered.removesuffix("\n").removesuffix("\r")
         with options.client() as client:
             set_registry_login(client, name, options.namespace, username, password, verify=not no_check)
     scope = f"namespace {options.namespace}" if options.namespace else "all namespaces"
     show_done(options, "registry", name, f"logged in for {scope}")
-
-
-def _decode_password(value: bytes) -> str:
-    """Decode a password and remove any byte order mark and trailing newline."""
-    from cloudless.core.text.encodings import decode_text
-
-    try:
-        return decode_text(value).removesuffix("\n").removesuffix("\r")
-    except ValueError as error:
-        raise click.UsageError("the password is not valid UTF-8 or UTF-16") from error
 
 
 @registry.command("list", cls=Command)

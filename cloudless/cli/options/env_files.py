@@ -1,15 +1,14 @@
-"""The `--env-file` option, which reads NAME=VALUE files in the formats used by systemd and Docker.
-
-Files may use any of the encodings that common editors write.
-"""
+"""The `--env-file` option, which reads settings from files of NAME=VALUE lines."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
+
+T = TypeVar("T")
 
 
 def env_file_option(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -25,30 +24,22 @@ def env_file_option(command: Callable[..., Any]) -> Callable[..., Any]:
     )(command)
 
 
-def read_env_files(
-    files: tuple[Path, ...], inherited: Mapping[str, str] | None = None, unset: set[str] | None = None
-) -> dict[str, str]:
-    """Read variables from env files, with later files overriding earlier files. Raises BadSettings.
-
-    By default, the files contain cloudless settings. If `inherited` is given, they contain a program's environment, and
-    a name without `=` takes its value from `inherited`. Names that end up without a value are added to `unset`.
-    """
-    from cloudless.core.text.encodings import decode_text
+def read_env_files(files: tuple[Path, ...]) -> dict[str, str]:
+    """Read settings files, with later files overriding earlier files. Raises BadSettings."""
     from cloudless.core.text.environment import parse_env_file
-    from cloudless.core.text.task_env_file import list_inherited, parse_task_env_file
+
+    return dict(parse_env_files(files, parse_env_file))
+
+
+def parse_env_files(files: tuple[Path, ...], parse: Callable[[str], dict[str, T]]) -> Iterator[tuple[str, T]]:
+    """Yield the variables of the files in order. `parse` may raise ValueError. Raises BadSettings."""
+    from cloudless.core.text.encodings import decode_text
     from cloudless.errors import BadSettings, FieldViolation
 
-    variables: dict[str, str] = {}
     for file in files:
         try:
-            text = decode_text(file.read_bytes())
-            variables |= parse_env_file(text) if inherited is None else parse_task_env_file(text, inherited)
-            if unset is not None:
-                unset.update(list_inherited(text))
+            yield from parse(decode_text(file.read_bytes())).items()
         except OSError as error:
             raise BadSettings([FieldViolation(str(file), error.strerror or str(error))]) from error
         except ValueError as error:
             raise BadSettings([FieldViolation(str(file), str(error))]) from error
-    if unset is not None:
-        unset.difference_update(variables)
-    return variables

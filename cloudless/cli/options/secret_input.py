@@ -31,6 +31,16 @@ def read_value(prompt: str, file: str | None, bytes_max: int, *, twice: bool = F
     return entered.encode()
 
 
+def read_text_value(prompt: str, file: str | None, bytes_max: int) -> str:
+    """Like `read_value`, but decode the value as UTF-8."""
+    from cloudless.core.text.encodings import InvalidTextError, decode_text
+
+    try:
+        return decode_text(read_value(prompt, file, bytes_max))
+    except InvalidTextError as error:
+        raise click.UsageError(f"{'standard input' if file == '-' else file} {error}") from error
+
+
 def _read(file: str, count: int) -> bytes:
     if file == "-":
         return sys.stdin.buffer.read(count)

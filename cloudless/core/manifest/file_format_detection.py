@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from cloudless.core.text.field_reader import quote
-from cloudless.core.text.yaml_diagnostics import MIGRATION_GUIDE_HINT, NOMAD_JOB_MESSAGE
 
+_MIGRATION_GUIDE_HINT = "see docs/start/other-tools.md"
 _COMPOSE_KEYS = {"version", "name", "services", "networks", "volumes", "configs", "secrets", "include"}
 _LISTED_SERVICES_MAX = 5
 
@@ -63,32 +63,35 @@ def detect_foreign_format(document: dict[object, object], own_versions: Iterable
     if document and all(
         isinstance(name, str) and (name in _COMPOSE_KEYS or name.startswith("x-")) for name in document
     ):
-        return f"this file looks like part of a Compose file, but it defines no services; {MIGRATION_GUIDE_HINT}"
+        return f"this file looks like part of a Compose file, but it defines no services; {_MIGRATION_GUIDE_HINT}"
     if any(name in document for name in ("job", "Job", "TaskGroups")):
-        return NOMAD_JOB_MESSAGE
+        return (
+            "is a Nomad job file, which is not supported; convert each task group to a Workload manifest "
+            f"({_MIGRATION_GUIDE_HINT})"
+        )
     return ""
 
 
 def _kubernetes_hint(kind: str) -> str:
     if kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Pod", "Job", "CronJob", "List"):
-        return f"rewrite the containers of this Kubernetes object as cloudless workloads; {MIGRATION_GUIDE_HINT}"
+        return f"rewrite the containers of this Kubernetes object as cloudless workloads; {_MIGRATION_GUIDE_HINT}"
     if kind in ("Service", "Endpoints"):
         return (
             "cloudless does not need Service objects, because each workload has its own DNS name; declare the ports "
-            f"in spec.ports instead; {MIGRATION_GUIDE_HINT}"
+            f"in spec.ports instead; {_MIGRATION_GUIDE_HINT}"
         )
     if kind in ("Ingress", "IngressRoute", "HTTPRoute", "GRPCRoute"):
         return (
             "move the hosts and paths of this Kubernetes object to the workload's spec.ingress field; "
-            f"{MIGRATION_GUIDE_HINT}"
+            f"{_MIGRATION_GUIDE_HINT}"
         )
     if kind in ("Secret", "ConfigMap"):
         command = "secret" if kind == "Secret" else "config"
         return (
             f"run `cloudless {command} set NAME -f FILE` to store each value from this Kubernetes object; "
-            f"{MIGRATION_GUIDE_HINT}"
+            f"{_MIGRATION_GUIDE_HINT}"
         )
-    return f"cloudless supports only the Workload kind; {MIGRATION_GUIDE_HINT}"
+    return f"cloudless supports only the Workload kind; {_MIGRATION_GUIDE_HINT}"
 
 
 def _is_old_compose(document: dict[object, object]) -> bool:

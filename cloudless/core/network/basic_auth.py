@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cloudless.core.text.encodings import decode_text
+from cloudless.core.text.encodings import decode_text, find_encoding
 from cloudless.errors import FieldViolation, InvalidSpec
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def read_logins(value: bytes) -> tuple[tuple[Login, ...], tuple[str, ...]]:
     for each invalid line.
     """
     try:
-        text = decode_text(value)
+        text = decode_text(value, find_encoding(value))  # A stored secret may be in UTF-16.
     except ValueError as error:
         return (), (f"the secret {error}",)
     logins: dict[str, Login] = {}

@@ -1,4 +1,4 @@
-"""Normalize the `CLOUDLESS_*` environment variables and parse environment files.
+"""Normalize the `CLOUDLESS_*` environment variables and parse settings files.
 
 Values arrive in different forms depending on whether they come from systemd, Docker, a shell or an editor. Docker keeps
 the quotes in an `--env-file`, Windows editors add carriage returns, `VARIABLE=` in a template means that the variable
@@ -10,13 +10,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from cloudless.core.text.env_file_syntax import Entry, InvalidEntry, scan_entries
+
 PREFIX = "CLOUDLESS_"
 CLUSTER_VARIABLE = "CLOUDLESS_CLUSTER_ID"
 """Binds a Compose project to a cluster."""
 _WHITESPACE = " \t\r\n\ufeff"
 _QUOTED = re.compile(r"""(["'])((?:(?!\1)[^\\]|\\.)*)\1""", re.DOTALL)
 _ESCAPED = re.compile(r"\\([\"'\\$`])")
-_LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*(?:=(.*))?", re.DOTALL)
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _COMMENT = re.compile(r"\s#(\s.*)?$")
 
 
@@ -53,17 +55,18 @@ def parse_env_file(text: str) -> dict[str, str]:
 
 
 def list_assignments(text: str) -> list[tuple[str, str]]:
-    """Return the names and values in an environment file in order, including repeated names. Raises ValueError."""
+    """Return the names and values in a settings file in order, including repeated names. Raises ValueError.
+
+    Each setting has a line of its own, so that the installer can replace it.
+    """
     assignments = []
     for number, line in enumerate(text.strip("\ufeff").splitlines(), 1):
         stripped = line.strip(_WHITESPACE)
         if not stripped or stripped[0] in "#;":
             continue
-        match = _LINE.fullmatch(stripped)
-        if match is None:
-            raise ValueError(f"line {number} does not have the form NAME=VALUE")
-        if match[2] is not None:
-            assignments.append((match[1], _read_value(match[2].strip(_WHITESPACE), number)))
+        entry = _scan_line(stripped, number)
+        if entry.separator:
+            assignments.append((entry.name, _decode_value(entry)))
     return assignments
 
 
@@ -79,14 +82,18 @@ def find_systemd_imports(text: str, environ: Mapping[str, str]) -> set[str]:
     }
 
 
-def _read_value(raw: str, number: int) -> str:
-    """Parse the value of a variable in an environment file. Quotes and trailing comments are removed."""
-    if raw[:1] not in ("'", '"'):
-        return _COMMENT.sub("", f" {raw}").strip(_WHITESPACE)
-    quoted = _QUOTED.match(raw)
-    if quoted is None:
-        raise ValueError(f"line {number} has an unterminated quote")
-    rest = raw[quoted.end() :].strip(_WHITESPACE)
-    if rest and not rest.startswith("#"):
-        raise ValueError(f"line {number} has unexpected text after the closing quote")
-    return clean_value(quoted[0])
+def _scan_line(line: str, number: int) -> Entry:
+    entries = list(scan_entries(line))
+    match entries:
+        case [Entry(separator="=" | "") as entry] if _NAME.fullmatch(entry.name):
+            return entry
+        case [InvalidEntry(name=name)] if name:
+            raise ValueError(f"line {number} has an unterminated quote")
+        case [Entry(), _, *_]:
+            raise ValueError(f"line {number} has unexpected text after the closing quote")
+    raise ValueError(f"line {number} does not have the form NAME=VALUE")
+
+
+def _decode_value(entry: Entry) -> str:
+    value = _ESCAPED.sub(r"\1", entry.raw_value) if entry.quote else _COMMENT.sub("", f" {entry.raw_value}")
+    return value.strip(_WHITESPACE)

@@ -19,7 +19,6 @@ from typing import TypeVar
 
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.quantities import parse_duration_s
-from cloudless.core.text.yaml_diagnostics import find_invisible_character
 from cloudless.errors import FieldViolation
 
 PROBLEMS_MAX = 50
@@ -58,8 +57,6 @@ class FieldViolations:
         message = f"unknown {kind} {quote(name)}"
         if isinstance(name, str) and self._suggestions < SUGGESTIONS_MAX:
             self._suggestions += 1
-            if invisible := find_invisible_character(name[:_QUOTED_MAX]):
-                message += f"; the name contains {invisible}"
             # The suggestion comes last because it ends with a question mark.
             suggestions = difflib.get_close_matches(to_camel(name[:_QUOTED_MAX]), list(known), n=1, cutoff=0.6)
             message += f"; did you mean {suggestions[0]}?" if suggestions else ""

@@ -111,8 +111,8 @@ def test_all_wrong_types_are_reported_together(load):
         "services: {a: {extends: {file: 'https://example.com/a.yaml', service: a}}}": (
             "remote Compose files are not supported"
         ),
-        "services:\n\ta: {image: x}": "indented with a tab",
-        "services:\n\u00a0\u00a0a: {image: x}": "no-break space",
+        "services:\n\ta: {image: x}": "replace tabs",
+        "services:\n\u00a0\u00a0a: {image: x}": "invisible character U+00A0",
         "services: {a: {image: {{ image }}}}": "template",
         "services: {a: {image: !vault x}}": "tag",
         "services: {a: {image: x, volumes: ['C:\\data:/data']}}": "Windows",
@@ -196,12 +196,26 @@ def test_an_included_project_lends_the_variables_of_its_secrets_only(load):
     assert (project.variables.get("A"), project.variables.get("B")) == ("1", None)
 
 
-@pytest.mark.parametrize(
-    ("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-16-be", "\n")]
-)
+@pytest.mark.parametrize(("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n")])
 @pytest.mark.parametrize("name", ["dotenv", "extends"])
 def test_files_saved_by_other_editors_give_the_same_project(load, tmp_path, name, encoding, end):
     plain = load(TRICKY[name])
     for file in filter(lambda path: path.is_file(), tmp_path.rglob("*")):
         file.write_bytes(file.read_text(encoding="utf-8").replace("\n", end).encode(encoding))
     assert load_in(tmp_path) == plain
+
+
+@pytest.mark.parametrize("name", ["compose.yaml", ".env", "web.env"])
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_a_file_that_is_not_utf8_is_named(tmp_path, name, encoding):
+    write_project(tmp_path, "services: {web: {image: x, env_file: web.env}}\n== .env\nA=1\n== web.env\nB=2")
+    file = tmp_path / name
+    file.write_text("# Köln\n" + file.read_text(encoding="utf-8"), encoding=encoding)
+    with pytest.raises(InvalidSpec, match=rf"{name}: is not UTF-8 text \(line 1, .*save it as UTF-8"):
+        load_in(tmp_path)
+
+
+def test_a_name_without_usable_characters_causes_a_warning(load, tmp_path):
+    project = load("name: Магазин\nservices: {web: {image: x}}")
+    assert project.name == tmp_path.name
+    assert [warning.partition(" because")[0] for warning in project.warnings] == ["compose.yaml:1: name: is ignored"]

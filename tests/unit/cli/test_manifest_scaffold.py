@@ -162,7 +162,7 @@ def test_an_environment_file_becomes_variables_as_they_were_meant(monkeypatch):
     assert "GONE" not in init("web", "--image", "w", "--env-file", "web.env", "-e", "GONE=1", "-f", "-").stderr
     Path("web.env").write_text("A=1\nB='x\n", encoding="utf-8")
     refused = init("web", "--image", "web:1", "--env-file", "web.env")
-    assert (refused.exit_code, "web.env: line 2 has an unterminated quote" in refused.stderr) == (2, True)
+    assert (refused.exit_code, "web.env: line 2: the value is missing the closing quote" in refused.stderr) == (2, True)
 
 
 def test_passwords_are_written_as_secrets_or_cause_a_plaintext_warning():

@@ -115,12 +115,20 @@ def test_only_what_the_registry_takes_is_set(coordinator, asked, registry):
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_password_is_read_as_editors_save_it(coordinator, asked, tmp_path, encoding):
     file = tmp_path / "password"
     file.write_bytes("tiger\r\n".encode(encoding))
     run(coordinator, "registry", "login", "ghcr.io", "-u", "ci", "--no-check", "-f", str(file))
     assert [one.password for one in asked] == ["tiger"]
+
+
+def test_a_password_file_in_another_encoding_is_named(coordinator, asked, tmp_path):
+    file = tmp_path / "password"
+    file.write_text("tiger", encoding="utf-16")
+    result = run(coordinator, "registry", "login", "ghcr.io", "-u", "ci", "--no-check", "-f", str(file))
+    assert (result.exit_code, asked) == (2, [])
+    assert f"{file} is not UTF-8 text (line 1, byte 0); save it as UTF-8" in result.stderr
 
 
 def test_a_registry_that_cannot_be_reached_from_here_keeps_nobody_from_logging_in(coordinator, asked, registry):

@@ -71,9 +71,8 @@ def test_a_problem_is_located_at_its_field_or_at_the_closest_parent(validate, te
     assert list_positions(validate({"web.yaml": VALID + text}, "-o", "json")) == [("web.yaml", line, field)]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_lines_are_the_same_in_a_file_from_windows(validate, encoding):
-    content = (VALID + "  tty: 1\n").replace("\n", "\r\n").encode(encoding)
+def test_lines_are_the_same_in_a_file_from_windows(validate):
+    content = (VALID + "  tty: 1\n").replace("\n", "\r\n").encode("utf-8-sig")
     assert list_positions(validate({"web.yaml": content}, "-o", "json")) == [("web.yaml", 7, "spec.tty")]
 
 

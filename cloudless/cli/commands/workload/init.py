@@ -139,15 +139,19 @@ def _read_variable_files(files: tuple[Path, ...], overrides: Mapping[str, str]) 
 
     Raises InvalidSpec with the file name and line number if a file is invalid.
     """
-    from cloudless.cli.options.env_files import read_env_files
+    from cloudless.cli.options.env_files import parse_env_files
+    from cloudless.core.compose.resolve.dotenv import read_literals
     from cloudless.errors import BadSettings, InvalidSpec
 
-    unset: set[str] = set()
     try:
-        variables = read_env_files(files, os.environ, unset)
+        entries = [
+            (name, os.environ.get(name) if value is None else value)
+            for name, value in parse_env_files(files, read_literals)
+        ]
     except BadSettings as error:
         raise InvalidSpec(error.problems) from error
-    for name in sorted(unset.difference(overrides)):
+    variables = {name: value for name, value in entries if value is not None}
+    for name in sorted(dict(entries).keys() - variables.keys() - overrides.keys()):
         click.echo(
             f"warning: {name} is omitted because it is not set in this environment; set it with --env {name}=VALUE",
             err=True,

@@ -6,8 +6,6 @@ r"""Parse `.env` files and the files referenced by `env_file` and `label_file`.
     A="text\n$B"          may span lines; escapes are decoded and variables are interpolated
     A='text'              may span lines; taken literally, except for \'
     A                     inherits the value of A from the environment, if it is set
-
-Messages never quote a line, because the line could be part of a multi-line password.
 """
 
 from __future__ import annotations
@@ -20,11 +18,8 @@ from cloudless.core.compose.project import SourceLocation
 from cloudless.core.compose.resolve.diagnostics import Diagnostics
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.interpolation import interpolate_string
+from cloudless.core.text.env_file_syntax import Entry, InvalidEntry, scan_entries
 
-_WHITESPACE_AND_COMMENTS = re.compile(r"(?:\s+|#.*)*+")
-_NAME = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|(?=\n)|\Z)")
-_QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*+){quote}", re.DOTALL) for quote in "'\""}
-_REST_OF_LINE = re.compile(r".*")
 _ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)", re.DOTALL)
 _ESCAPES = {
     "a": "\a",
@@ -36,14 +31,9 @@ _ESCAPES = {
     "v": "\v",
     "\\": "\\",
     '"': '"',
-    "$": "$$",
 }
 _NEEDS_NO_QUOTES = re.compile(r"[\w@%+=:,./-]+")
 _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r"})
-_MALFORMED = (
-    "expected NAME=value; names may only contain letters, digits and the characters _ . -, and multi-line "
-    "values must be quoted"
-)
 
 
 def read_dotenv(
@@ -98,6 +88,19 @@ def read_templates(text: str) -> dict[str, str]:
     return {name: template for _, name, template, _ in entries if template}
 
 
+def read_literals(text: str) -> dict[str, str | None]:
+    """Return the variables of a dotenv file, in which `$` is an ordinary character. Raises ValueError.
+
+    A name without a value maps to None.
+    """
+    variables = {}
+    for entry in scan_entries(_normalize_newlines(text)):
+        if isinstance(entry, InvalidEntry):
+            raise ValueError(f"line {entry.line}: {entry.message}")
+        variables[entry.name] = _decode_value(entry, literal_dollar="$") if entry.separator else None
+    return variables
+
+
 def replace_values(text: str, names: Collection[str], replacement: str) -> str:
     """Replace the values of the given variables in a dotenv file. All other text is preserved."""
     text = _normalize_newlines(text)
@@ -135,34 +138,24 @@ def _list_entries(
     text: str, file: str, findings: Diagnostics
 ) -> Iterator[tuple[SourceLocation, str, str | None, slice]]:
     """Yield the location, name, uninterpolated value and position of the value for each variable in a dotenv file."""
-    position, counted, line = 0, 0, 1
-    while (position := _skip(_WHITESPACE_AND_COMMENTS, text, position)) < len(text):
-        line, counted = line + text.count("\n", counted, position), position
-        place, name_match = SourceLocation(file, line), _NAME.match(text, position)
-        start, position = name_match.end() if name_match else position, _skip(_REST_OF_LINE, text, position)
-        if not name_match:
-            findings.add_error(place, (), _MALFORMED)
-        elif not name_match[2]:
-            yield place, name_match[1], None, slice(start, start)
-        elif (quote := text[start : start + 1]) not in _QUOTED:
-            value = text[start:position].partition(" #")[0].rstrip()
-            yield place, name_match[1], value, slice(start, start + len(value))
-        elif quoted := _QUOTED[quote].match(text, start):
-            position = quoted.end()
-            yield place, name_match[1], _unquote(quoted[1], quote), slice(start, position)
-        else:
-            findings.add_error(place, (name_match[1],), f"the value is missing the closing quote character {quote}")
-            return
+    for entry in scan_entries(text):
+        place = SourceLocation(file, entry.line)
+        if isinstance(entry, InvalidEntry):
+            findings.add_error(place, (entry.name,) if entry.name else (), entry.message)
+            continue
+        template = _decode_value(entry, literal_dollar="$$")
+        length = len(entry.raw_value) + 2 if entry.quote else len(template)
+        yield place, entry.name, template if entry.separator else None, slice(entry.start, entry.start + length)
 
 
-def _skip(pattern: re.Pattern[str], text: str, position: int) -> int:
-    match = pattern.match(text, position)
-    return match.end() if match else position
-
-
-def _unquote(text: str, quote: str) -> str:
-    if quote == "'":
-        return _ESCAPE.sub(lambda match: "'" if match[1] == "'" else match[0], text).replace("$", "$$")
+def _decode_value(entry: Entry, literal_dollar: str) -> str:
+    """`literal_dollar` replaces each `$` that is escaped or in single quotes."""
+    if not entry.quote:
+        return entry.raw_value.partition(" #")[0].rstrip()
+    if entry.quote == "'":
+        value = _ESCAPE.sub(lambda match: "'" if match[1] == "'" else match[0], entry.raw_value)
+        return value.replace("$", literal_dollar)
+    escapes = {**_ESCAPES, "$": literal_dollar}
     return _ESCAPE.sub(
-        lambda match: _ESCAPES.get(match[1], match[0]) if len(match[1]) == 1 else chr(int(match[1], 8)), text
+        lambda match: escapes.get(match[1], match[0]) if len(match[1]) == 1 else chr(int(match[1], 8)), entry.raw_value
     )

@@ -23,9 +23,6 @@ CLOUDLESS_LABELS=disk=ssd,rack=3
 """
 SAME = {
     "a byte order mark": lambda text: text.encode("utf-8-sig"),
-    "UTF-16 of Windows": lambda text: text.encode("utf-16"),
-    "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
-    "UTF-16, the other way": lambda text: b"\xfe\xff" + text.encode("utf-16-be"),
     "line ends of Windows": lambda text: text.replace("\n", "\r\n").encode(),
     "no last line end": lambda text: text.rstrip("\n").encode(),
     "blank lines around": lambda text: f"\n\n{text}\n\n".encode(),
@@ -36,10 +33,9 @@ OF_YAML = {
     "a document's marks": lambda text: f"---\n{text}...\n".encode(),
 }
 REFUSED = {
-    "indented with a tab": lambda text: re.sub(r"^  ", "\t", text, flags=re.MULTILINE).encode(),
-    "no-break space": lambda text: re.sub(r"^  ", "\u00a0\u00a0", text, flags=re.MULTILINE).encode(),
-    "code fence": lambda text: f"```yaml\n{text}```\n".encode(),
-    "save it as UTF-8": lambda text: f"# Prüfung\n{text}".encode("cp1252"),
+    "not valid YAML: found character that cannot start any token (line 1": lambda text: f"```\n{text}```\n".encode(),
+    "is not UTF-8 text (line 1, byte 4); save it as UTF-8": lambda text: f"# Prüfung\n{text}".encode("cp1252"),
+    "is not UTF-8 text (line 1, byte 0); save it as UTF-8": lambda text: text.encode("utf-16"),
     "contains no workload": lambda text: b"",
 }
 
@@ -68,6 +64,13 @@ def test_what_cannot_be_read_is_refused_by_its_cause(cause):
         with pytest.raises(InvalidSpec) as refused:
             read(REFUSED[cause](example.read_text(encoding="utf-8")))
         assert cause in str(refused.value), example.name
+
+
+@pytest.mark.parametrize("indentation", ["\t", "\u00a0\u00a0"])
+def test_indentation_with_other_whitespace_is_refused(indentation):
+    for example in EXAMPLES:
+        with pytest.raises(InvalidSpec):
+            read(re.sub(r"^  ", indentation, example.read_text(encoding="utf-8"), flags=re.MULTILINE).encode())
 
 
 @pytest.mark.parametrize("form", SAME)

@@ -26,6 +26,8 @@ def test_a_file_says_the_same_however_it_is_written(text: str) -> None:
     ("line", "said"),
     [
         ("a b", "does not have the form NAME=VALUE"),
+        ("A: b", "does not have the form NAME=VALUE"),
+        ("CLOUDLESS-ZONE=a", "does not have the form NAME=VALUE"),
         ("A='x", "has an unterminated quote"),
         ("A='x' y", "has unexpected text after the closing"),
     ],
@@ -33,6 +35,14 @@ def test_a_file_says_the_same_however_it_is_written(text: str) -> None:
 def test_a_line_that_is_none_is_named(line: str, said: str) -> None:
     with pytest.raises(ValueError, match=f"line 2 {said}"):
         parse_env_file(f"A=1\n{line}\n")
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [(r'"p\$w\`d\\"', "p$w`d\\"), (r'"a\nb"', r"a\nb"), ("$HOME", "$HOME"), ("a #b", "a #b"), ("a # b", "a")],
+)
+def test_settings_do_not_have_the_escapes_and_variables_of_compose(written: str, value: str) -> None:
+    assert parse_env_file(f"A={written}") == {"A": value}
 
 
 def test_only_our_variables_are_cleaned_and_those_without_a_value_count_as_not_set() -> None:

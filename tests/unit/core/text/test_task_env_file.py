@@ -1,8 +1,8 @@
-"""Environment files of programs say what they say to Docker Compose."""
+"""Environment files of programs have the syntax of Docker Compose, without interpolation."""
 
 import pytest
 
-from cloudless.core.text.task_env_file import parse_task_env_file
+from cloudless.core.compose.resolve.dotenv import read_literals
 
 PEM = "-----BEGIN KEY-----\nMIIB\n-----END KEY-----"
 
@@ -21,25 +21,27 @@ PEM = "-----BEGIN KEY-----\nMIIB\n-----END KEY-----"
         ("A=' x '", " x "),
         ("A= x  # said", "x"),
         ("A=#ff0000", "#ff0000"),
-        ("A= #x", ""),
+        ("A=pa$word$$", "pa$word$$"),
+        ("A='pa$word'", "pa$word"),
+        ('A="${B}"', "${B}"),
         ("A=a#b", "a#b"),
         ("A=", ""),
         ("A=x=y", "x=y"),
-        ("A", "inherited"),
+        ("A", None),
     ],
 )
 def test_a_value_is_what_compose_makes_of_it(text, value):
-    assert parse_task_env_file(f"\ufeff# first\n\n{text}\nB=2\nC", {"A": "inherited"}) == {"A": value, "B": "2"}
+    assert read_literals(f"# first\n\n{text}\nB=2\nC") == {"A": value, "B": "2", "C": None}
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("a b", "line 2 does not have the form NAME=VALUE"),
-        ("A='x\nB=2", "line 2 has an unterminated quote"),
-        ("A='x\ny' z", "line 3 has unexpected text after the closing quote"),
+        ("a b", "line 2: expected NAME=value"),
+        ("A='x\nB=2", "line 2: the value is missing the closing quote"),
+        ("A='x\ny' z z", "line 3: expected NAME=value"),
     ],
 )
 def test_a_line_that_cannot_be_read_is_named(text, said):
     with pytest.raises(ValueError, match=said):
-        parse_task_env_file(f"A=1\n{text}\n", {})
+        read_literals(f"A=1\n{text}\n")
