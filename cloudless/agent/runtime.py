@@ -27,6 +27,7 @@ from cloudless.agent.config import AgentLimits, choose_limits
 from cloudless.agent.credentials import obtain_credentials
 from cloudless.agent.startup import list_loops, start_components
 from cloudless.agent.state.data_dir_lock import lock_data_dir
+from cloudless.agent.state.migration import migrate_data_dir
 from cloudless.settings import AgentSettings
 
 A = TypeVar("A")
@@ -46,6 +47,7 @@ async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) 
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with AsyncExitStack() as stack:
         stack.callback(os.close, lock_data_dir(settings.data_dir))
+        await asyncio.to_thread(migrate_data_dir, settings.data_dir)
         if settings.advertises_host_name:
             address = await replace_host_name(settings.advertise_address, settings.coordinators)
             settings = replace(settings, advertise_address=address)

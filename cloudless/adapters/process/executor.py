@@ -53,7 +53,6 @@ from cloudless.adapters.process.sandbox_settings import (
     create_task_directories,
     detect_capability_features,
     find_group,
-    restrict_task_volumes,
 )
 from cloudless.adapters.process.shim_bytecode import BOOTSTRAP_SCRIPT, shim_code
 from cloudless.adapters.process.start_errors import classify_start_error
@@ -116,7 +115,6 @@ class ProcessExecutor:
         self._root = root.resolve()
         self._log_links = LogLinks(log_links)
         self._uid_reuse = UidReuse(self._root, find_namespace)
-        restrict_task_volumes(self._root)
         self._log_bytes_max = log_bytes_max
         self._open_files = open_files
         self._warned_about_disks = False

@@ -113,16 +113,6 @@ def create_task_directories(security: SecurityContext, volumes: tuple[Volume, ..
             path.chmod(0o711)
 
 
-def restrict_task_volumes(root: Path) -> None:
-    """Remove group and other permissions from the directories that contain the non-persistent volumes of existing
-    tasks.
-
-    Agents before version 0.4 left the parent directories of these volumes accessible to other users.
-    """
-    for path in root.glob("*/volumes"):
-        restrict_directory(path)
-
-
 def _find_blocked_ancestor(task_dir: Path, user: int | None, group: int | None) -> Path | None:
     """Find a parent directory that prevents the task's user from reaching the task directory. Return None if there is
     no such directory.

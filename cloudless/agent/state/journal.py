@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import functools
 import os
-import time
 import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +26,7 @@ from google.protobuf.message import DecodeError, Message
 from loguru import logger
 
 from cloudless.agent.state.bounded_writes import WriteTimeout
+from cloudless.agent.state.migration import migrate_head
 from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, TaskDesired, TaskObserved
@@ -161,12 +161,15 @@ _ENTRY = agent_pb2.JournaledTask
 
 def _read_head(path: Path) -> AgentState:
     entry = _read(path, agent_pb2.JournalHead)
+    migrate_head(entry)
     return AgentState(
         cluster_id=entry.cluster_id,
         term_seen=entry.term_seen,
         revision_seen=entry.revision_seen,
         incarnation=entry.incarnation,
-        coordinators=_read_learned(entry),
+        coordinators=tuple(
+            KnownCoordinator(known.id, known.address, known.confirmed_ms) for known in entry.coordinators
+        ),
         agent_id=entry.agent_id,
         last_contact=LastContact(entry.heard_s, entry.heard_boot_id),
         fence_lease=LastContact(entry.lease_renewed_s, entry.lease_boot_id),
@@ -185,20 +188,6 @@ def decode_enrolled(message: agent_pb2.EnrolledCoordinators) -> EnrolledCoordina
 def encode_enrolled(enrolled: EnrolledCoordinators) -> agent_pb2.EnrolledCoordinators:
     records = [to_message(record, objects_pb2.IdentityRecord) for record in enrolled.records]
     return agent_pb2.EnrolledCoordinators(revision=enrolled.revision, records=records)
-
-
-def _read_learned(entry: agent_pb2.JournalHead) -> tuple[KnownCoordinator, ...]:
-    """Return the known coordinators that are stored in the journal.
-
-    Earlier releases stored only addresses without IDs. Those entries are treated as newly discovered.
-    """
-    if entry.coordinators:
-        return tuple(
-            KnownCoordinator(coordinator.id, coordinator.address, coordinator.confirmed_ms)
-            for coordinator in entry.coordinators
-        )
-    now_ms = time.time_ns() // 1_000_000
-    return tuple(KnownCoordinator(address, address, now_ms) for address in entry.coordinator_addresses)
 
 
 def _to_entry(task: LocalTask) -> agent_pb2.JournaledTask:

@@ -10,6 +10,7 @@ import pytest
 from cloudless.adapters.docker.running_container import container_id_files
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.watchdog import cgroup_kill
+from cloudless.agent.state.migration import migrate_data_dir
 
 OLD_ID, NEW_ID = "a" * 64, "b" * 64
 
@@ -47,12 +48,12 @@ def inject_error(monkeypatch, owner, function_name, file_name, number=errno.EMFI
 def test_the_id_of_an_earlier_container_does_not_survive_a_failed_write(id_files, cgroups, monkeypatch, tmp_path):
     (tmp_path / "data/container-ids").mkdir()
     (tmp_path / "data/container-ids/db").write_text(OLD_ID)
-    id_files.migrate()
+    migrate_data_dir(tmp_path / "data")
     with monkeypatch.context() as patch:
         inject_error(patch, Path, "open", "db")
         id_files.write("db", NEW_ID)
     assert cgroups.kill("db") is None
-    id_files.migrate()
+    migrate_data_dir(tmp_path / "data")
     assert cgroups.kill("db") is None
 
 

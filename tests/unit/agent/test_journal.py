@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-import zlib
 from collections.abc import Iterator
 from dataclasses import fields, replace
 from pathlib import Path
@@ -24,7 +23,7 @@ from cloudless.core.model import IdentityRecord, Port, Role, TaskObserved, TaskS
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.errors import DataDirLocked, PortTaken
-from cloudless.rpc.v1.agent_pb2 import Assignments, JournalHead
+from cloudless.rpc.v1.agent_pb2 import Assignments
 from tests.unit.agent.journal_fixtures import build_local
 
 pytestmark = pytest.mark.any_user
@@ -55,14 +54,6 @@ async def test_every_field_comes_back(journal: Journal) -> None:
     await journal.delete("t1")
     await journal.delete("t1")
     assert await journal.load() == (head, ())
-
-
-async def test_the_head_of_an_earlier_version_keeps_its_learned_addresses(journal: Journal, tmp_path: Path) -> None:
-    payload = JournalHead(format=1, cluster_id="c", coordinator_addresses=["a:1", "b:2"]).SerializeToString()
-    (tmp_path / "head").write_bytes(b"CLJ1" + zlib.crc32(payload).to_bytes(4, "big") + payload)
-    head, _ = await journal.load()
-    assert [(one.id, one.address) for one in head.coordinators] == [("a:1", "a:1"), ("b:2", "b:2")]
-    assert all(one.confirmed_ms > 0 for one in head.coordinators)
 
 
 async def test_a_truncated_entry_is_quarantined_and_the_other_entries_are_read(

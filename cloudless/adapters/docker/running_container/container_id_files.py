@@ -20,9 +20,9 @@ class ContainerIdFiles:
     """The methods block. A host without a writable tmpfs uses the data directory."""
 
     def __init__(self, data_dir: Path) -> None:
-        self._on_disk = data_dir.resolve() / DIRECTORY
+        self.disk_directory = data_dir.resolve() / DIRECTORY
         memory_dir = find_memory_dir(data_dir)
-        self.directory = memory_dir / DIRECTORY if memory_dir else self._on_disk
+        self.directory = memory_dir / DIRECTORY if memory_dir else self.disk_directory
         self.is_in_memory = memory_dir is not None
 
     def get_gate(self, task_id: str) -> Path:
@@ -32,7 +32,7 @@ class ContainerIdFiles:
     def migrate(self) -> None:
         """Copy the files that releases before 0.13 wrote to the disk. Their watchdog may still read the originals."""
         with suppress(OSError, ValueError):
-            for path in self._on_disk.iterdir():
+            for path in self.disk_directory.iterdir():
                 copy = self.directory / path.name
                 if not copy.exists() or copy.stat().st_mtime < path.stat().st_mtime:
                     self.write(path.name, path.read_text())
@@ -52,13 +52,13 @@ class ContainerIdFiles:
                 raise
             # The watchdog can still stop the container through Docker.
             logger.warning("cannot record the container ID of task {task}: {}", error, task=task_id)
-            with suppress(OSError):  # `migrate` would copy an earlier ID back.
-                (self._on_disk / task_id).unlink()
+            with suppress(OSError):  # `agent.state.migration` would copy an earlier ID back.
+                (self.disk_directory / task_id).unlink()
 
     def delete(self, task_id: str) -> None:
         with suppress(OSError):
             self.get_gate(task_id).rmdir()
-        for path in (self.get_gate(task_id), self.directory / task_id, self._on_disk / task_id):
+        for path in (self.get_gate(task_id), self.directory / task_id, self.disk_directory / task_id):
             with suppress(OSError):
                 path.unlink()
 
