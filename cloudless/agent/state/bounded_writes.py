@@ -21,6 +21,9 @@ class CacheWriter:
         self._writing: asyncio.Task[None] | None = None
         self._deadline_s = 0.0
 
+    def is_writing(self) -> bool:
+        return self._writing is not None and not self._writing.done()
+
     def request(self) -> asyncio.Task[None]:
         """Save the state in the background."""
         self._is_outdated = True

@@ -88,7 +88,7 @@ class Proxy:
         self._request_log = RequestLogSwitch(self._home, is_enabled=settings.proxy_request_log)
         self.health = self._supervisor.health
         self.requests = RequestTracker(self._supervisor.list_busy_addresses)
-        self._holder = RequestHolder(self._home, self._update_holds)
+        self._holder = RequestHolder(self._home, self._update_holds, lambda: self._writer.is_writing())
         self._task_addresses = TaskAddresses()
         self._unlogged_routes: frozenset[tuple[str, str]] = frozenset()
         self._gaps: dict[str, float] = {}
@@ -281,6 +281,7 @@ class Proxy:
                 # A stopped proxy never rotates its log, which may contain the paths of such a route.
                 await self._request_log.delete_unwanted_files(is_obsolete=bool(self._unlogged_routes))
             return ""
+        self._holder.retry_setup()
         await self._names.ensure_running()
         if logging := await self._request_log.plan_logging():
             plan = (*plan, logging)

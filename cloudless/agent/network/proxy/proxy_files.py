@@ -37,6 +37,9 @@ class ProxyFiles:
         self._writer = CacheWriter(self._sync)
         self._thread = ThreadPoolExecutor(1, "proxy-files")
 
+    def is_writing(self) -> bool:
+        return self._writer.is_writing()
+
     def request(self) -> None:
         self._writer.request()
 

@@ -21,23 +21,34 @@ TICK_S = 0.05
 RELEASES_PER_STEP = 20
 """The requests for an upstream continue in the order of their arrival, at first one per tick. Every time that this many
 have left, one more leaves per tick. A burst would overflow the accept queue of a small server."""
+MARKER_WAIT_MAX_S = 10.0
+"""After a gap, requests wait up to this long for a slow disk, because Caddy fails them until the markers are gone."""
 
 
 class RequestHolder:
-    """`on_expired` is called in the background after a hold has ended although its gap continues."""
+    """`on_changed` is called in the background if the holds change without a change of the gaps.
 
-    def __init__(self, home: ProxyDirectory, on_expired: Callable[[], Awaitable[None]]) -> None:
+    `is_writing` returns whether the markers are being written.
+    """
+
+    def __init__(
+        self, home: ProxyDirectory, on_changed: Callable[[], Awaitable[None]], is_writing: Callable[[], bool]
+    ) -> None:
         self.holds = Holds()
         self._home = home
-        self._on_expired = CacheWriter(on_expired)
+        self._on_changed = CacheWriter(on_changed)
+        self._is_writing = is_writing
         self._setup = CacheWriter(self._set_up)
         self._server: asyncio.Server | None = None
+        self._has_bind_error = False
         self._is_restored = False
+        self._gaps: Mapping[str, float] = {}
         self._waiting: dict[HeldRequest, int] = {}
         """The estimated memory of each request, in the order of arrival."""
         self._clients = HeldClients()
         self._renamed: Mapping[str, str] = {}
-        self._ending: Collection[str] = ()
+        self._ending: dict[str, float] = {}
+        """The time until which the requests of each ended gap may wait for its markers."""
         self._unready: Collection[str] = ()
         self._released = Counter[str]()
         self._has_work = asyncio.Event()
@@ -48,18 +59,24 @@ class RequestHolder:
         if has_gaps or not self._is_restored:
             await self._setup.flush()
 
+    def retry_setup(self) -> None:
+        """Open the socket in the background if a gap needs it."""
+        if self._gaps and self._server is None:
+            self._setup.request()
+
     @contextmanager
     def changing(self, gaps: Mapping[str, float], unready: Collection[str]) -> Iterator[None]:
-        """Apply the current gaps. The requests of an ended gap keep waiting while the caller updates the markers."""
-        gaps = gaps if self._server else {}
-        self._ending = self.holds.held - gaps.keys()
-        self._unready = unready
-        self.holds.update(gaps, time.monotonic())
+        """Apply the current gaps. The requests of an ended gap keep waiting while the caller updates the markers.
+
+        A hold starts even if the socket is still being opened, because Caddy retries its connection.
+        """
+        self._gaps, self._unready = gaps, unready
+        self._update_holds()
         self._is_restored = True
         try:
             yield
         finally:
-            self._ending = ()
+            self._forget_ended_gaps()
             self._has_work.set()
 
     def list_markers(self, closed_upstreams: Collection[str]) -> dict[str, str]:
@@ -100,7 +117,7 @@ class RequestHolder:
                 await self._has_work.wait()
                 await self._reject_abandoned_requests()
                 self._advance()
-                if not self._waiting and not self.holds.held:
+                if not self._waiting and not self.holds.held and not self._ending:
                     self._has_work.clear()
                 await asyncio.sleep(TICK_S)
         finally:
@@ -108,18 +125,44 @@ class RequestHolder:
             for request in list(self._waiting):
                 request.disconnect()  # Caddy asks the next agent.
 
+    def _update_holds(self) -> None:
+        gaps, now_s = {} if self._has_bind_error else self._gaps, time.monotonic()
+        self._ending |= dict.fromkeys(self.holds.held - gaps.keys(), now_s + MARKER_WAIT_MAX_S)
+        self.holds.update(gaps, now_s)
+
+    def _forget_ended_gaps(self) -> None:
+        ending = self._ending if self._is_writing() else {}
+        self._ending = {upstream: until_s for upstream, until_s in ending.items() if time.monotonic() < until_s}
+
     async def _set_up(self) -> None:
+        """On a slow disk, `prepare` returns first. The result must then be applied to the current gaps."""
         if not self._is_restored:
-            ages_s = await asyncio.to_thread(load_gap_ages_s, self._home)
-            self.holds.restore({name: time.monotonic() - age_s for name, age_s in ages_s.items()})
-        if self._server is not None and await asyncio.to_thread(has_hold_socket, self._home):
-            return
+            await self._restore()
+        if self._server is None or not await asyncio.to_thread(has_hold_socket, self._home):
+            await self._listen()
+
+    async def _restore(self) -> None:
+        ages_s = await asyncio.to_thread(load_gap_ages_s, self._home)
+        self.holds.restore({name: time.monotonic() - age_s for name, age_s in ages_s.items()})
+        if self._is_restored:
+            self._update_holds()
+            self._on_changed.request()
+
+    async def _listen(self) -> None:
         self._stop_listening()
         try:
             listener = await asyncio.to_thread(bind_hold_socket, self._home)
         except OSError as error:
-            logger.warning("the proxy cannot hold requests until {} is writable: {}", self._home.path, error.strerror)
+            if not self._has_bind_error:
+                logger.warning(
+                    "the proxy cannot hold requests until {} is writable: {}", self._home.path, error.strerror
+                )
+                self._has_bind_error = True
+                self._on_changed.request()
             return
+        if self._has_bind_error:
+            self._has_bind_error = False
+            self._on_changed.request()
         # `create_unix_server` would try to inspect the path of the socket, which is no longer valid.
         self._server = await asyncio.get_running_loop().create_server(
             lambda: HeldRequest(self._admit, self._forget), sock=listener, backlog=BACKLOG
@@ -159,7 +202,7 @@ class RequestHolder:
         if upstream in self.holds.held:
             logger.warning("the proxy stops holding requests for {}, because too many are waiting", upstream)
             self.holds.end_early(upstream)
-            self._on_expired.request()
+            self._on_changed.request()
 
     async def _reject_abandoned_requests(self) -> None:
         """Check the connections that Caddy does not watch, after their arrival and before their release."""
@@ -174,7 +217,8 @@ class RequestHolder:
         held = self.holds.held
         self.holds.expire(time.monotonic())
         if held != self.holds.held:
-            self._on_expired.request()
+            self._on_changed.request()
+        self._forget_ended_gaps()
         self._release_due_requests()
 
     def _release_due_requests(self) -> None:
