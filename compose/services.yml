@@ -38,7 +38,6 @@ services:
       CLOUDLESS_METRICS_ADDR: 0.0.0.0:9090
       CLOUDLESS_ENROL_ADDR: 0.0.0.0:8070
       CLOUDLESS_RAFT_BIND_ADDR: 0.0.0.0:3000
-      # This is the old name of CLOUDLESS_BOOTSTRAP_FILE. IMAGE may select an earlier version that rejects the new name.
       CLOUDLESS_FOUNDING_FILE: /founding/cloudless.founding
       CLOUDLESS_DATA_DIR: /var/lib/cloudless
       CLOUDLESS_LOG_LEVEL: ${LOG_LEVEL:-INFO}

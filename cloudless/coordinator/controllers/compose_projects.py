@@ -17,7 +17,7 @@ from cloudless.core.keys import Kind
 from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Record, ReleaseStatus, WorkloadRecord
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Applied, Workload
-from cloudless.core.state.releases import list_projects, stores_releases
+from cloudless.core.state.releases import list_projects
 from cloudless.errors import UserError
 from cloudless.ports import Clock, IdGenerator
 
@@ -62,8 +62,7 @@ class ComposeProjectController:
             stop_listening()
 
     def _list_pending(self) -> list[Workload]:
-        view = self._replica.machine
-        workloads = view.workloads.values() if stores_releases(view) else ()
+        workloads = self._replica.machine.workloads.values()
         return [workload for workload in workloads if _is_pending(workload.record)]
 
     def _list_unsettled(self) -> list[ComposeProjectRecord]:

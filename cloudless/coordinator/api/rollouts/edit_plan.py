@@ -24,7 +24,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange
 from cloudless.core.plan import PutRecord
 from cloudless.core.state import View, Workload
-from cloudless.core.state.releases import is_compose_service, stores_releases
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.workload_edits import plan_edit
 from cloudless.errors import Conflict
 
@@ -81,7 +81,7 @@ class EditPlan:
         events = [self._build_event(update.record) for update in updates]
         reason = f"edit workload {self._record.namespace}/{self._record.name}"
         change = admit_updates(view, updates, events, reason)
-        if self._running is None and is_compose_service(self._record) and stores_releases(view):
+        if self._running is None and is_compose_service(self._record):
             change, release = add_releases(self._access, view, change, [self._record.namespace], updates, is_up=False)
             response |= release
         if self._source:
