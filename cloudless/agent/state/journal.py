@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import os
 import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +24,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import DecodeError, Message
 from loguru import logger
 
+from cloudless.adapters.host.durable_files import write_durably
 from cloudless.agent.state.bounded_writes import WriteTimeout
 from cloudless.agent.state.migration import migrate_head
 from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
@@ -262,23 +262,7 @@ def _write(path: Path, message: Message) -> None:
     payload = message.SerializeToString()
     content = _MAGIC + zlib.crc32(payload).to_bytes(4, "big") + payload
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.tmp")
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
-        with os.fdopen(handle, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-    except OSError:
-        with suppress(OSError):
-            temporary.unlink()
-        raise
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    write_durably(path, content)
 
 
 async def start_incarnation(head: AgentState, journal: Journal, wall_ms: int, new_agent_id: str) -> AgentState:
