@@ -32,7 +32,7 @@ import psutil
 from google.protobuf.message import Message
 
 from cloudless.adapters.caddy.process import kill_proxy
-from cloudless.adapters.etcd.admin_client import EtcdAdmin, HashKv, Member
+from cloudless.adapters.etcd.admin_client import EtcdAdmin, Member
 from cloudless.adapters.etcd.store import EtcdStore
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.membership_marker import DataState, classify_data
@@ -69,6 +69,7 @@ from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest, ApplyWorkloadResponse, ListTasksRequest, Task
 from tests.architecture.tree import ROOT
 from tests.free_ports import free_ports
+from tests.harness.etcd_hash import HashKv, hash_kv
 from tests.integration.timers import GENEROUS, Timers
 from tests.integration.trusted import Plain
 from tests.live_files import glob_live
@@ -549,7 +550,7 @@ class LocalCluster:
         return self.until(lambda: self._admin(name, lambda admin: admin.members()), f"the members, by {name}")
 
     def hash_kv(self, name: str, revision: int) -> HashKv:
-        return self._admin(name, lambda admin: admin.hash_kv(revision))
+        return self._admin(name, lambda admin: hash_kv(admin, revision))
 
     def compact(self, name: str, revision: int) -> None:
         """Make etcd forget what was before a revision, through one member."""

@@ -31,6 +31,7 @@ from cloudless.errors import CommitUncertain, MemberRemoved, StoreTimeout, Unava
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.ports import Get, GetResult, Put, Txn
 from tests.free_ports import free_ports
+from tests.harness.etcd_hash import hash_kv
 from tests.integration.etcd_fixture import build_config, freeze, until
 from tests.processes.etcd_client import open_admin, open_store
 from tests.waiting import DEADLINE_S
@@ -146,8 +147,8 @@ async def test_three_members_form_one_cluster_and_move_leadership(binary: EtcdBi
             return all([(await node.admin.status()).revision >= revision for node in nodes])
 
         await until(all_have_it)
-        assert len({await node.admin.hash_kv(revision) for node in nodes}) == 1
-        assert (await nodes[0].admin.hash_kv(revision - 1)).hash != (await nodes[0].admin.hash_kv(revision)).hash
+        assert len({await hash_kv(node.admin, revision) for node in nodes}) == 1
+        assert (await hash_kv(nodes[0].admin, revision - 1)).hash != (await hash_kv(nodes[0].admin, revision)).hash
         await check_leadership_and_maintenance(nodes)
         await check_proposals_during_a_leadership_transfer(nodes)
 

@@ -29,6 +29,7 @@ from cloudless.rpc.v1.cluster_pb2 import GetDigestRequest
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_LINEARIZABLE, ReadOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.workload_pb2 import ListTasksRequest
+from tests.harness.etcd_hash import hash_kv
 from tests.harness.soak.cluster import POLL_S, SoakCluster
 from tests.harness.soak.workloads import NAMESPACE, STEADY
 
@@ -99,7 +100,7 @@ async def _hashes(ground: SoakCluster) -> list[str]:
 async def _hash(address: str, revision: int) -> tuple[int, int]:
     admin = EtcdAdmin(f"http://{address}")
     try:
-        found = await admin.hash_kv(revision)
+        found = await hash_kv(admin, revision)
     finally:
         admin.close()
     return found.hash, found.compact_revision
