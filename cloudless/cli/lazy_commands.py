@@ -17,10 +17,8 @@ from cloudless.cli.options.help import TieredHelpCommand
 
 ALIASES: Mapping[str, tuple[str, ...]] = {
     "ls": ("list",),
-    "show": ("get",),
-    "desc": ("describe",),
-    "inspect": ("get", "show", "explain"),
-    **dict.fromkeys(("rm", "remove", "delete"), ("delete", "remove", "revoke")),
+    "inspect": ("get",),
+    "rm": ("delete", "remove", "revoke"),
 }
 """Command names that are common in other tools. Each selects the first listed command that the group has.
 

@@ -1,4 +1,4 @@
-"""The root command of the `cloudless` CLI (also installed as `cloudlessctl`) and its error handling.
+"""The root command of the `cloudless` CLI and its error handling.
 
 Every failure reaches this module as a typed error. The error is printed as `error: …`, followed by its problems and
 `hint: …`. The table in `cloudless.errors` maps the error class to an exit code.
@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 
 import click
 
-from cloudless.cli.command_table import ALIASES, COMMANDS, GROUP_BY_VERB, LINUX_ONLY
+from cloudless.cli.command_table import COMMANDS, GROUP_BY_VERB, LINUX_ONLY
 from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.compose_project import build_project_options, list_given_flags
@@ -57,7 +57,7 @@ class Program(LazyGroup):
 
     def main(self, *args: Any, **kwargs: Any) -> NoReturn:
         kwargs["standalone_mode"] = False
-        completes = any(name in os.environ for name in ("_CLOUDLESS_COMPLETE", "_CLOUDLESSCTL_COMPLETE"))
+        completes = "_CLOUDLESS_COMPLETE" in os.environ
         try:
             with nullcontext() if completes else guard_terminal():  # The shell parses completions line by line.
                 code = _run(lambda: super(Program, self).main(*args, **kwargs))
@@ -179,7 +179,6 @@ def _get_color_setting(ctx: click.Context) -> bool | None:
 @click.group(
     cls=Program,
     lazy=COMMANDS,
-    aliases=ALIASES,
     params=[*build_options(on_program=True), *build_project_options(hidden=True)],
     epilog=_EXIT_CODES,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100, "auto_envvar_prefix": None},

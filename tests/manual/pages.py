@@ -3,18 +3,7 @@
 from tests.architecture.tree import ROOT
 
 DOCS = ROOT / "docs"
-POINTER_PAGES = (
-    "http.md",
-    "security.md",
-    "settings.md",
-    "guides/lost-host.md",
-    "guides/security.md",
-    "guides/vpn.md",
-    "start/other-tools.md",
-)
-"""These pages only link to the current location of their topic, and the navigation omits them."""
 PRINTED_BY_RELEASES = (
-    *POINTER_PAGES,
     "guides/notifications.md",
     "guides/recovery.md",
     "guides/upgrade.md",
@@ -23,4 +12,4 @@ PRINTED_BY_RELEASES = (
     "start/deploying.md",
 )
 """Alerts also print the paths of the runbooks, which `tests/unit/monitoring` checks."""
-MANUAL_PAGES = [page for page in sorted(DOCS.rglob("*.md")) if str(page.relative_to(DOCS)) not in POINTER_PAGES]
+MANUAL_PAGES = sorted(DOCS.rglob("*.md"))

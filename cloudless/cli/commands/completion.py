@@ -23,7 +23,5 @@ def completion(ctx: click.Context, shell: str) -> None:
     program = ctx.find_root().command
     completer = get_completion_class(shell)
     assert completer is not None
-    for name in ("cloudless", "cloudlessctl"):
-        variable = f"_{name.upper()}_COMPLETE"
-        script = completer(program, {}, name, variable)
-        echo_lines(script.source_template % script.source_vars())
+    script = completer(program, {}, "cloudless", "_CLOUDLESS_COMPLETE")
+    echo_lines(script.source_template % script.source_vars())

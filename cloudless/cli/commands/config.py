@@ -19,7 +19,7 @@ from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import request_id_option
 
 
-@click.group(cls=LazyGroup, aliases={"create": "set"})
+@click.group(cls=LazyGroup)
 def config() -> None:
     """Manage configuration files. Workloads in the same namespace can reference them under `files`."""
 

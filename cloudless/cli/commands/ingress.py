@@ -22,7 +22,7 @@ _wait_timeout_option = click.option(
 )
 
 
-@click.group(cls=LazyGroup, aliases={"describe": "explain"})
+@click.group(cls=LazyGroup)
 def ingress() -> None:
     """List and troubleshoot HTTP routes, and switch sites to maintenance."""
 

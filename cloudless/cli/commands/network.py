@@ -22,7 +22,7 @@ _READ_BYTES_MAX = 1 << 20
 _READDRESS_PROMPT = "Every service will get a new address, and running tasks must be restarted. Continue?"
 
 
-@click.group(cls=LazyGroup, aliases={"edit": "set"})
+@click.group(cls=LazyGroup)
 def network() -> None:
     """Show or change encryption, address ranges, proxies and ACME settings."""
 

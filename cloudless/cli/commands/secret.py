@@ -13,7 +13,7 @@ from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
 
-@click.group(cls=LazyGroup, aliases={"create": "set"})
+@click.group(cls=LazyGroup)
 def secret() -> None:
     """Manage secrets. Workloads in the same namespace can reference a secret, but users cannot read its value."""
 

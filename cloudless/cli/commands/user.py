@@ -22,7 +22,7 @@ from cloudless.cli.options.name_completion import NAMESPACE
 from cloudless.cli.options.unsupported_options import cluster_wide, ignores_namespace, no_names, rejects_namespace
 
 
-@click.group(cls=LazyGroup, aliases={"add": "invite", "create": "invite", "revoke": "remove"})
+@click.group(cls=LazyGroup)
 def user() -> None:
     """Manage the people who can access the cluster. For a CI pipeline, use `cloudless credential` instead."""
 

@@ -50,5 +50,5 @@ def test_files_are_listed_and_deleted(coordinator):
     found = pb.Config(namespace="default", name="app.conf", version=2, size_bytes=7)
     coordinator.answer(rpc_catalog.LIST_CONFIGS, pb.ListConfigsResponse(configs=[found]))
     coordinator.answer(rpc_catalog.DELETE_CONFIG, pb.DeleteConfigResponse())
-    assert run(coordinator, "configs", "list").stdout.splitlines()[1].split()[:4] == ["default", "app.conf", "2", "7"]
+    assert run(coordinator, "config", "list").stdout.splitlines()[1].split()[:4] == ["default", "app.conf", "2", "7"]
     assert run(coordinator, "config", "delete", "app.conf").stdout == "config/app.conf deleted\n"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1.objects_pb2 import AutopilotRecord
 
 
-@click.group(cls=LazyGroup, aliases={"status": "get", "edit": "set"})
+@click.group(cls=LazyGroup)
 def autopilot() -> None:
     """Configure how the leader adds, promotes and removes etcd members."""
 

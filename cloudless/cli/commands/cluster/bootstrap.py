@@ -12,20 +12,11 @@ from cloudless.cli.options.global_options import Command, given_options
 from cloudless.cli.options.unsupported_options import no_names
 
 
-def _default_file() -> Path:
-    """Return the default name of the bootstrap file.
-
-    The old command name, `cluster found`, keeps the old file name because existing scripts expect it.
-    """
-    is_old_name = click.get_current_context().info_name == "found"
-    return Path("cloudless.founding" if is_old_name else "cloudless.bootstrap")
-
-
 @click.command("bootstrap", cls=Command)
 @click.option(
     "--out",
     type=click.Path(path_type=Path),
-    default=_default_file,
+    default="cloudless.bootstrap",
     help="File to write. Only you can read the file. Default: cloudless.bootstrap",
 )
 @click.option(

@@ -27,7 +27,7 @@ _WEIGHT_DESCRIPTIONS = {
 }
 
 
-@click.group(cls=LazyGroup, aliases={"edit": "set"})
+@click.group(cls=LazyGroup)
 def scheduler() -> None:
     """Show or change how the scheduler chooses nodes: weights, preemption, rebalancing."""
 

@@ -51,13 +51,13 @@ def test_only_the_full_help_lists_expert_options(command, flag):
     ("alias", "path"),
     [
         ("node rm", "node remove"),
-        ("secret remove", "secret delete"),
+        ("secret rm", "secret delete"),
         ("token rm", "token revoke"),
-        ("registry rm", "registry logout"),
         ("volume inspect", "volume get"),
-        ("ingress inspect", "ingress explain"),
-        ("cluster ls", "cluster members"),
-        ("cluster snapshot show", "cluster snapshot inspect"),
+        ("node ls", "node list"),
+        ("workload create", "workload apply"),
+        ("workload describe", "workload explain"),
+        ("task describe", "task get"),
     ],
 )
 def test_common_names_are_aliases(alias, path):
