@@ -617,7 +617,7 @@ class AsyncRoutes:
         Raises:
             InvalidSpec: The message or an address is invalid.
             NotFound: The workload does not exist, or the namespace has no workloads.
-            Conflict: There is no route, or the feature level is below 0.14.
+            Conflict: There is no route.
             WaitTimeout: A proxy has not applied the change in time.
         """
         await run_in_thread(

@@ -5,13 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.model import ServiceSpec
-
-UPGRADE_HINT = (
-    f"this requires feature level {feature_gates.COMPOSE_NETWORK_FEATURES}; run `cloudless cluster upgrade --finish`"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
