@@ -7,7 +7,7 @@ the routes of other workloads are detected in `core.network.external_access.endp
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from cloudless.core.manifest.fields.value_types import Duration, TextMap
 from cloudless.core.model import Port, PortProtocol, RequestLogMode, Route, RouteTls, ServicePort
@@ -38,9 +38,6 @@ HOLD_TIMEOUT = Duration(max_s=300)
 _COOKIE_NAME = re.compile(rf"[A-Za-z0-9_.-]{{1,{COOKIE_NAME_LENGTH_MAX}}}")
 _CONNECTION_HEADERS = frozenset({"connection", "content-length", "te", "trailer", "transfer-encoding", "upgrade"})
 _LOCATION = re.compile(r"[A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=%-]*")
-_FORWARDING_FIELDS = (
-    "port protocol requestHeaders maxBodySize sticky stickyCookie compress holdTimeout errorPage".split()
-)
 _REQUEST_LOG_MODES = {"true": None, "false": RequestLogMode.OFF, "addresses": RequestLogMode.ADDRESSES}
 FOREIGN_FIELDS = {
     "allowlist": "allowFrom",
@@ -73,14 +70,14 @@ def check_routes(routes: tuple[Route, ...], fields: Fields) -> None:
         )
 
 
-def prepare_route(item: Fields) -> dict[str, object]:
+def prepare_route(item: Fields, forwarding_names: Iterable[str]) -> dict[str, object]:
     """Reject empty restrictions, and the forwarding fields of a route that redirects. Such a route has no port."""
     for name in filter(item.has, ("allowFrom", "forwardAuth")):
         if item.peek(name) is None:
             item.problems.add(item.at(name), "is empty; to make the route public, remove the field")
     if item.peek("redirect") is None:
         return {}
-    for name in filter(item.has, _FORWARDING_FIELDS):
+    for name in filter(item.has, forwarding_names):
         item.take(name)
         item.problems.add(
             item.at(name),
@@ -131,10 +128,10 @@ def _parse_config_name(value: object) -> str:
 
 
 def read_request_log(item: Fields, name: str) -> RequestLogMode | None:
-    return item.parsed(name, None, parse_request_log)
+    return item.parsed(name, None, _parse_request_log)
 
 
-def parse_request_log(value: object) -> RequestLogMode | None:
+def _parse_request_log(value: object) -> RequestLogMode | None:
     """The default is stored as None, so that stating it does not change the route."""
     if (text := str(value).lower()) not in _REQUEST_LOG_MODES:
         raise ValueError("must be true, false, or `addresses` to also log the address of each client")

@@ -5,8 +5,6 @@ from __future__ import annotations
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.validators import ValidationContext, Validator, local_path
 
-_ALIASES = {"error_page": "errorPage", "hold_timeout": "holdTimeout", "request_log": "requestLog"}
-
 
 def with_route_options(validator: Validator) -> Validator:
     """Make the paths of error pages absolute. A value that is not a path is the name of a config."""
@@ -22,9 +20,13 @@ def with_route_options(validator: Validator) -> Validator:
 
 
 def _normalize(options: Node, context: ValidationContext) -> Node:
-    for alias, key in _ALIASES.items():
-        if alias in options and key not in options:
-            options = options.put(key, options[alias]).without(alias)
+    # Commands such as `compose ps` import this module, and would start more slowly with the declarations.
+    from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS
+
+    for option in SERVICE_ROUTE_OPTIONS:
+        for key in option.spellings:
+            if key in options and option.name not in options:
+                options = options.put(option.name, options[key]).without(key)
     page = options["errorPage"]
     if isinstance(page.value, str) and ("/" in page.value or page.value.lower().endswith((".html", ".htm"))):
         return options.put("errorPage", context.read(_read_page_path, page, "errorPage"))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from functools import partial
 from operator import itemgetter
 
 from cloudless.core.manifest import ingress, names, networks, ports, route_access
@@ -19,6 +21,7 @@ from cloudless.core.manifest.fields.value_types import (
     TextList,
 )
 from cloudless.core.model import ExecutorKind, ForwardAuth, PortProtocol, Route, RouteProtocol, RouteTls
+from cloudless.core.text.field_reader import to_snake
 from cloudless.core.text.urls import URL_LENGTH_MAX
 
 _URL = Text(URL_LENGTH_MAX)
@@ -156,6 +159,23 @@ PORTS = (
     ),
 )
 
+
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
+class RouteOption(Field):
+    """A field of a route that some routes reject, or that a Compose service can set for all of its routes."""
+
+    forwarding_only: bool = False
+    """Whether a route that redirects rejects the field."""
+    has_service_default: bool = False
+    """Whether `x-cloudless` accepts the field as a default. A route that is added later also inherits it."""
+
+    @property
+    def spellings(self) -> tuple[str, ...]:
+        """The field's name, followed by the other keys that a user can write for it."""
+        names = (self.name, *self.aliases)
+        return tuple(dict.fromkeys((*names, *map(to_snake, names))))
+
+
 _FORWARD_AUTH = Record(
     ForwardAuth,
     (
@@ -176,164 +196,185 @@ _FORWARD_AUTH = Record(
     ),
     equivalents={"address": "url", "uri": "url", "auth_response_headers": "copyHeaders"},
 )
+_ROUTE_FIELDS = (
+    Field(
+        "host",
+        "hosts",
+        Custom(ingress.read_hosts, _URL, itemgetter(0), parses_omitted=True),
+        "The host name to match, such as `app.example.com`. In `*.example.com`, the wildcard matches exactly one "
+        'DNS label. The value `"*"` matches every host that has no route of its own.',
+        written=lambda route: len(route.hosts) == 1,
+        is_shorthand=True,
+        label="host name",
+        default_label="required",
+    ),
+    Field(
+        "hosts",
+        "hosts",
+        Custom(ingress.read_hosts, TextList(ingress.HOSTS_MAX, URL_LENGTH_MAX)),
+        "A list of host names to match. Use this field instead of `host`.",
+        written=lambda route: len(route.hosts) > 1,
+    ),
+    Field(
+        "path",
+        "paths",
+        Custom(ingress.read_paths, _URL, itemgetter(0)),
+        "Restricts the route to this path and its subpaths. If several routes match, the route with the longest "
+        "path is used.",
+        written=lambda route: len(route.paths) == 1,
+        label="path",
+        default_label="/",
+    ),
+    Field(
+        "paths",
+        "paths",
+        Custom(ingress.read_paths, TextList(ingress.PATHS_MAX, URL_LENGTH_MAX)),
+        "A list of paths to match. Use this field instead of `path`.",
+        written=lambda route: len(route.paths) > 1,
+    ),
+    Field("stripPath", "strip_path", FLAG, "Removes the route's path prefix from the request path."),
+    RouteOption(
+        "port",
+        "port",
+        Custom(ingress.read_target_port, AnyOf((TEXT, PORT_NUMBER)), needs=("ports",), parses_omitted=True),
+        "The task port that the proxy forwards requests to. You can omit this field if the workload has exactly "
+        "one TCP port.",
+        label="the name or number of a port in `ports`",
+        default_label="the workload's TCP port",
+        forwarding_only=True,
+    ),
+    RouteOption(
+        "protocol",
+        "protocol",
+        Choice(RouteProtocol),
+        "The protocol that the proxy uses to connect to the tasks. `HTTP` is HTTP/1.1 with WebSocket support. "
+        "`GRPC` is HTTP/2 without TLS. `HTTPS` uses TLS and accepts any certificate.",
+        forwarding_only=True,
+    ),
+    Field(
+        "redirect",
+        "redirect",
+        Custom(ingress.read_redirect, _URL),
+        "Redirects requests to this target instead of forwarding them to a task. If the target has no path, as "
+        "in `www.example.com`, the redirect keeps the path and query of the original request.",
+        label="host, URL or path",
+    ),
+    Field(
+        "tls",
+        "tls",
+        Custom(ingress.read_tls, AnyOf((Choice(RouteTls), FLAG))),
+        "Selects the route's [certificate](../guides/https.md#choose-a-certificate). `AUTO` chooses a certificate "
+        "automatically. `INTERNAL` uses the cluster's certificate authority. `OWN` uses a certificate that you "
+        "upload. `NONE` serves plain HTTP. All routes for a host must use the same value.",
+    ),
+    Field("allowHttp", "allow_http", FLAG, "Serves plain HTTP requests instead of redirecting them to HTTPS."),
+    RouteOption(
+        "requestHeaders",
+        "request_headers",
+        Custom(ingress.read_headers, ingress.HEADERS),
+        'Headers to set on requests. An empty value (`""`) removes the header.',
+        label="mapping, at most 32",
+        forwarding_only=True,
+    ),
+    Field(
+        "responseHeaders",
+        "response_headers",
+        Custom(ingress.read_headers, ingress.HEADERS),
+        'Headers to set on responses. An empty value (`""`) removes the header.',
+        label="mapping, at most 32",
+    ),
+    Field(
+        "basicAuth",
+        "basic_auth",
+        names.NAME,
+        "Protects the route with HTTP basic authentication. The named secret must contain one `user:password` "
+        "pair per line.",
+        label="name of a secret",
+    ),
+    Field(
+        "allowFrom",
+        "allow_from",
+        Custom(route_access.read_ranges, TextList(route_access.RANGES_MAX)),
+        "The IP addresses and ranges of the clients that may use the route. Other clients get status 403.",
+        default_label="all clients",
+    ),
+    Field(
+        "forwardAuth",
+        "forward_auth",
+        Nested(_FORWARD_AUTH),
+        "Lets an [authentication service](ingress.md#private-routes) approve each request.",
+        label="mapping",
+    ),
+    RouteOption(
+        "compress",
+        "compress",
+        FLAG,
+        "Compresses text responses with zstd or gzip.",
+        forwarding_only=True,
+    ),
+    RouteOption(
+        "maxBodySize",
+        "body_bytes_max",
+        BYTES,
+        "The maximum size of a request body, or 0 for no limit. Larger requests are rejected with status 413.",
+        default_label="0",
+        forwarding_only=True,
+    ),
+    RouteOption(
+        "sticky",
+        "sticky",
+        FLAG,
+        "Sets a cookie that keeps each client on the same task. See [sticky sessions](ingress.md#sticky-sessions).",
+        forwarding_only=True,
+    ),
+    RouteOption(
+        "stickyCookie",
+        "sticky_cookie",
+        Custom(ingress.read_cookie_name, Text(ingress.COOKIE_NAME_LENGTH_MAX)),
+        "The name of the cookie that `sticky` sets.",
+        label="cookie name",
+        default_label="derived from the workload and port",
+        forwarding_only=True,
+    ),
+    RouteOption(
+        "holdTimeout",
+        "hold_timeout_s",
+        Custom(ingress.read_hold_timeout, ingress.HOLD_TIMEOUT),
+        "How long requests wait while the workload has no ready task, at most 5 minutes. If it is 0, they fail "
+        "immediately.",
+        default_label="30",
+        forwarding_only=True,
+        has_service_default=True,
+    ),
+    RouteOption(
+        "errorPage",
+        "error_page",
+        Custom(ingress.read_error_page, TEXT),
+        "The HTML page that browsers get if the proxy cannot reach a task. In a Compose file, it can also be a "
+        "path, such as `./error.html`.",
+        label="name of a config",
+        default_label="a built-in page",
+        forwarding_only=True,
+        has_service_default=True,
+    ),
+    RouteOption(
+        "requestLog",
+        "request_log",
+        Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
+        "Whether the proxy [logs the route's requests](requests.md#what-is-logged). With `addresses`, it also logs "
+        "the address of each client.",
+        label="true, false or `addresses`",
+        default_label="true",
+        has_service_default=True,
+    ),
+)
+_ROUTE_OPTIONS = tuple(field for field in _ROUTE_FIELDS if isinstance(field, RouteOption))
+_FORWARDING_NAMES = tuple(option.name for option in _ROUTE_OPTIONS if option.forwarding_only)
+SERVICE_ROUTE_OPTIONS = tuple(option for option in _ROUTE_OPTIONS if option.has_service_default)
 _ROUTE = Record(
     Route,
-    (
-        Field(
-            "host",
-            "hosts",
-            Custom(ingress.read_hosts, _URL, itemgetter(0), parses_omitted=True),
-            "The host name to match, such as `app.example.com`. In `*.example.com`, the wildcard matches exactly one "
-            'DNS label. The value `"*"` matches every host that has no route of its own.',
-            written=lambda route: len(route.hosts) == 1,
-            is_shorthand=True,
-            label="host name",
-            default_label="required",
-        ),
-        Field(
-            "hosts",
-            "hosts",
-            Custom(ingress.read_hosts, TextList(ingress.HOSTS_MAX, URL_LENGTH_MAX)),
-            "A list of host names to match. Use this field instead of `host`.",
-            written=lambda route: len(route.hosts) > 1,
-        ),
-        Field(
-            "path",
-            "paths",
-            Custom(ingress.read_paths, _URL, itemgetter(0)),
-            "Restricts the route to this path and its subpaths. If several routes match, the route with the longest "
-            "path is used.",
-            written=lambda route: len(route.paths) == 1,
-            label="path",
-            default_label="/",
-        ),
-        Field(
-            "paths",
-            "paths",
-            Custom(ingress.read_paths, TextList(ingress.PATHS_MAX, URL_LENGTH_MAX)),
-            "A list of paths to match. Use this field instead of `path`.",
-            written=lambda route: len(route.paths) > 1,
-        ),
-        Field("stripPath", "strip_path", FLAG, "Removes the route's path prefix from the request path."),
-        Field(
-            "port",
-            "port",
-            Custom(ingress.read_target_port, AnyOf((TEXT, PORT_NUMBER)), needs=("ports",), parses_omitted=True),
-            "The task port that the proxy forwards requests to. You can omit this field if the workload has exactly "
-            "one TCP port.",
-            label="the name or number of a port in `ports`",
-            default_label="the workload's TCP port",
-        ),
-        Field(
-            "protocol",
-            "protocol",
-            Choice(RouteProtocol),
-            "The protocol that the proxy uses to connect to the tasks. `HTTP` is HTTP/1.1 with WebSocket support. "
-            "`GRPC` is HTTP/2 without TLS. `HTTPS` uses TLS and accepts any certificate.",
-        ),
-        Field(
-            "redirect",
-            "redirect",
-            Custom(ingress.read_redirect, _URL),
-            "Redirects requests to this target instead of forwarding them to a task. If the target has no path, as "
-            "in `www.example.com`, the redirect keeps the path and query of the original request.",
-            label="host, URL or path",
-        ),
-        Field(
-            "tls",
-            "tls",
-            Custom(ingress.read_tls, AnyOf((Choice(RouteTls), FLAG))),
-            "Selects the route's [certificate](../guides/https.md#choose-a-certificate). `AUTO` chooses a certificate "
-            "automatically. `INTERNAL` uses the cluster's certificate authority. `OWN` uses a certificate that you "
-            "upload. `NONE` serves plain HTTP. All routes for a host must use the same value.",
-        ),
-        Field("allowHttp", "allow_http", FLAG, "Serves plain HTTP requests instead of redirecting them to HTTPS."),
-        Field(
-            "requestHeaders",
-            "request_headers",
-            Custom(ingress.read_headers, ingress.HEADERS),
-            'Headers to set on requests. An empty value (`""`) removes the header.',
-            label="mapping, at most 32",
-        ),
-        Field(
-            "responseHeaders",
-            "response_headers",
-            Custom(ingress.read_headers, ingress.HEADERS),
-            'Headers to set on responses. An empty value (`""`) removes the header.',
-            label="mapping, at most 32",
-        ),
-        Field(
-            "basicAuth",
-            "basic_auth",
-            names.NAME,
-            "Protects the route with HTTP basic authentication. The named secret must contain one `user:password` "
-            "pair per line.",
-            label="name of a secret",
-        ),
-        Field(
-            "allowFrom",
-            "allow_from",
-            Custom(route_access.read_ranges, TextList(route_access.RANGES_MAX)),
-            "The IP addresses and ranges of the clients that may use the route. Other clients get status 403.",
-            default_label="all clients",
-        ),
-        Field(
-            "forwardAuth",
-            "forward_auth",
-            Nested(_FORWARD_AUTH),
-            "Lets an [authentication service](ingress.md#private-routes) approve each request.",
-            label="mapping",
-        ),
-        Field("compress", "compress", FLAG, "Compresses text responses with zstd or gzip."),
-        Field(
-            "maxBodySize",
-            "body_bytes_max",
-            BYTES,
-            "The maximum size of a request body, or 0 for no limit. Larger requests are rejected with status 413.",
-            default_label="0",
-        ),
-        Field(
-            "sticky",
-            "sticky",
-            FLAG,
-            "Sets a cookie that keeps each client on the same task. See [sticky sessions](ingress.md#sticky-sessions).",
-        ),
-        Field(
-            "stickyCookie",
-            "sticky_cookie",
-            Custom(ingress.read_cookie_name, Text(ingress.COOKIE_NAME_LENGTH_MAX)),
-            "The name of the cookie that `sticky` sets.",
-            label="cookie name",
-            default_label="derived from the workload and port",
-        ),
-        Field(
-            "holdTimeout",
-            "hold_timeout_s",
-            Custom(ingress.read_hold_timeout, ingress.HOLD_TIMEOUT),
-            "How long requests wait while the workload has no ready task, at most 5 minutes. If it is 0, they fail "
-            "immediately.",
-            default_label="30",
-        ),
-        Field(
-            "errorPage",
-            "error_page",
-            Custom(ingress.read_error_page, TEXT),
-            "The HTML page that browsers get if the proxy cannot reach a task. In a Compose file, it can also be a "
-            "path, such as `./error.html`.",
-            label="name of a config",
-            default_label="a built-in page",
-        ),
-        Field(
-            "requestLog",
-            "request_log",
-            Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
-            "Whether the proxy [logs the route's requests](requests.md#what-is-logged). With `addresses`, it also logs "
-            "the address of each client.",
-            label="true, false or `addresses`",
-            default_label="true",
-        ),
-    ),
-    prepare=ingress.prepare_route,
+    _ROUTE_FIELDS,
+    prepare=partial(ingress.prepare_route, forwarding_names=_FORWARDING_NAMES),
     equivalents=ingress.FOREIGN_FIELDS,
 )
 INGRESS = Field(

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
+from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS
 from cloudless.core.model import ExecutorKind, PortProtocol, Probe, Route, RouteProtocol, RouteTls, WorkloadSpec
 from cloudless.core.network.external_access.route_bypasses import is_subpath
 from cloudless.errors import Conflict
@@ -150,8 +151,12 @@ def _find_common_options(entries: Sequence[Any], routes: Sequence[Route]) -> dic
     forwarding = [entry for entry, route in zip(entries, routes, strict=True) if not route.redirect]
     if not forwarding or any(isinstance(entry, str) for entry in forwarding):
         return {}
-    options = {key: forwarding[0][key] for key in ("holdTimeout", "errorPage", "requestLog") if key in forwarding[0]}
-    return {key: value for key, value in options.items() if all(entry.get(key) == value for entry in forwarding)}
+    first, *others = map(_read_service_options, forwarding)
+    return {name: value for name, value in first.items() if all(other.get(name) == value for other in others)}
+
+
+def _read_service_options(entry: dict[str, Any]) -> dict[str, Any]:
+    return {option.name: entry[key] for option in SERVICE_ROUTE_OPTIONS for key in option.spellings if key in entry}
 
 
 def _find_restrictions(routes: Sequence[Route], edit: RouteEdit) -> dict[str, Any]:

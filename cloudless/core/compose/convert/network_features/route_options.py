@@ -1,4 +1,4 @@
-"""Convert `holdTimeout`, `errorPage` and `requestLog`, which can be set on a route or for all routes of a service.
+"""Convert the options that can be set on a route or for all routes of a service, such as `holdTimeout`.
 
 The second form also applies to the routes from Traefik labels. A page is stored as a config whose name is derived from
 its content (see `core.network.error_pages`).
@@ -15,12 +15,15 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, P
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.secrets_and_configs import register_content
 from cloudless.core.compose.project import Project
-from cloudless.core.manifest.ingress import HOLD_TIMEOUT, parse_request_log
+from cloudless.core.manifest.declarations import network
+from cloudless.core.manifest.declarations.network import RouteOption
+from cloudless.core.manifest.fields.declaration import Record
+from cloudless.core.manifest.fields.reader import read_record
+from cloudless.core.model import Route
 from cloudless.core.network.error_pages import decode_page, derive_config_name
 from cloudless.core.text.field_reader import Fields, FieldViolations
 
-_FORWARDING_OPTIONS = ("holdTimeout", "errorPage")
-SERVICE_ROUTE_OPTIONS = (*_FORWARDING_OPTIONS, "requestLog")
+SERVICE_ROUTE_OPTIONS = tuple(option.name for option in network.SERVICE_ROUTE_OPTIONS)
 
 
 def list_page_paths(project: Project) -> Iterator[str]:
@@ -48,18 +51,16 @@ def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequi
     for entry in extension["ingress"] if routes else ():
         if isinstance(entry.value, Mapping) and "errorPage" in entry.value:
             routes[int(entry.key)]["errorPage"] = _convert_page(draft, entry["errorPage"], facts, prerequisites)
-    forwarding = [route for route in routes if isinstance(route, dict) and route.get("redirect") is None]
-    if forwarding:
-        defaults = {
-            "holdTimeout": _check_hold_timeout(extension["holdTimeout"]),
-            "errorPage": _convert_page(draft, extension["errorPage"], facts, prerequisites),
-        }
-        for route in forwarding:
-            route |= {key: value for key, value in defaults.items() if value is not None and key not in route}
-    else:
-        for key in _FORWARDING_OPTIONS:
-            extension[key].mark_different("this setting has no effect, because no route leads to this service")
-    _apply_request_log(extension["requestLog"], [route for route in routes if isinstance(route, dict)])
+    for option in network.SERVICE_ROUTE_OPTIONS:
+        setting = extension[option.name]
+        targets = [route for route in routes if _accepts(route, option)]
+        if not targets:
+            setting.mark_different("this setting has no effect, because no route leads to this service")
+            continue
+        is_page = option.name == "errorPage"
+        value = _convert_page(draft, setting, facts, prerequisites) if is_page else _validate_default(setting, option)
+        for route in targets if value is not None else ():
+            route.setdefault(option.name, value)
     if any(key in route for route in routes if isinstance(route, dict) for key in SERVICE_ROUTE_OPTIONS):
         draft.spec["ingress"] = routes
 
@@ -75,31 +76,18 @@ def _is_path(page: str) -> bool:
     return page.startswith("/")
 
 
-def _check_hold_timeout(setting: ComposeSetting) -> object:
-    """Report an invalid value once, instead of once for each route."""
+def _accepts(route: object, option: RouteOption) -> bool:
+    return isinstance(route, dict) and not (option.forwarding_only and route.get("redirect") is not None)
+
+
+def _validate_default(setting: ComposeSetting, option: RouteOption) -> object:
+    """Return the value, or None if it is invalid. It is then reported once, instead of once for each route."""
     problems = FieldViolations()
-    HOLD_TIMEOUT.read(Fields({setting.key: setting.value}, "", problems), setting.key, 0)
+    read_record(Record(Route, (option,)), Fields({option.name: setting.value}, "", problems))
     setting.accept("applies to the routes of this service")
     for problem in problems.found():
         setting.reject(problem.message)
     return None if problems.found() else setting.value
-
-
-def _apply_request_log(setting: ComposeSetting, routes: list[dict[str, Any]]) -> None:
-    """Unlike the other options, this one also applies to redirects, whose paths are just as private."""
-    if not routes:
-        setting.mark_different("this setting has no effect, because the service has no route")
-        return
-    setting.accept("applies to the routes of this service")
-    if setting.value is None:
-        return
-    try:
-        parse_request_log(setting.value)
-    except ValueError as error:
-        setting.reject(str(error))
-        return
-    for route in routes:
-        route.setdefault("requestLog", setting.value)
 
 
 def _convert_page(
