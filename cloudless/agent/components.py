@@ -164,7 +164,7 @@ class Components:
             network=self.network,
             reports=self._reports,
             clock=self.clock,
-            report_condition=partial(self.node.announce_shutdown, self.links, self._gate),
+            report_condition=partial(self.node.announce_shutdown, self.links),
             has_runtime_failed=self.docker_health.has_runtime_failed,
             is_standby_downloading=lambda: self._gate.is_standby_downloading,
             report_progress=report_progress,

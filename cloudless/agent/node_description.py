@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from loguru import logger
 
 from cloudless.adapters.host import tar_stream
-from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.session_pool import SessionPool
 from cloudless.agent.state.devices import DeviceMonitor
 from cloudless.agent.state.disk_space import DiskMonitor
@@ -20,7 +19,6 @@ from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.docker_monitor import NAME as DOCKER
 from cloudless.agent.tasks.docker_monitor import DockerMonitor
-from cloudless.core import feature_gates
 from cloudless.core.model import NodeCondition, NodeInfo, NodeNetwork
 from cloudless.core.model.storage.standby_download import DownloadReport
 from cloudless.core.network.kernel.host_network import is_loopback
@@ -28,20 +26,17 @@ from cloudless.core.tasks.gpus import GpuVendor
 from cloudless.core.tasks.network_drives import DRIVER
 from cloudless.core.tasks.node_features import (
     BE_REACHED,
-    CONFIGS,
+    CAPABILITIES_FOR_0_14_COORDINATORS,
     CONTAINER_GPUS,
     FEATURE_DESCRIPTIONS,
-    FIELD_FEATURES,
     FILES,
     GPUS,
-    KEEP_VOLUMES,
     MOVE_VOLUMES,
+    NEWEST_FIELDS,
     RETAIN_VOLUMES,
     SECRETS,
-    SERVICE_MAP,
     START,
 )
-from cloudless.core.versions import has_reached
 
 RESTART_NOTICE_TIMEOUT_S = 1.0
 """How long a stopping agent waits for the cluster to receive its restart notice."""
@@ -86,7 +81,7 @@ class NodeDescription:
             BE_REACHED: self.reachability.fault,
             RETAIN_VOLUMES: self.trash.fault,
         }
-        if self.shutdown is not None:  # also prevents placements while the feature level has no conditions
+        if self.shutdown is not None:
             faults[START] = self.shutdown.message
         containers = self.docker.offered
         gpus = max(self.start.capacity.gpus, len(self.devices.gpus) if self.counts_gpus else 0)
@@ -154,11 +149,10 @@ class NodeDescription:
         if await links.publish_node_info(RESTART_NOTICE_TIMEOUT_S):
             logger.info("notified the cluster that this agent is restarting")
 
-    async def announce_shutdown(self, links: SessionPool, gate: AssignmentGate, condition: NodeCondition) -> bool:
+    async def announce_shutdown(self, links: SessionPool, condition: NodeCondition) -> bool:
         """Notify the coordinators that the host is shutting down, and return whether the leader can act on it."""
         self.shutdown = condition
-        is_stored = await links.publish_node_info(SHUTDOWN_NOTICE_TIMEOUT_S)
-        return is_stored and has_reached(gate.feature_level, feature_gates.NODE_CONDITIONS)
+        return await links.publish_node_info(SHUTDOWN_NOTICE_TIMEOUT_S)
 
 
 async def detect_features(process_features: Mapping[str, str], files_fault: str) -> dict[str, str]:
@@ -168,5 +162,5 @@ async def detect_features(process_features: Mapping[str, str], files_fault: str)
         SECRETS: files_fault,
         FILES: files_fault,
         MOVE_VOLUMES: await asyncio.to_thread(tar_stream.check_copy_support),
-        **dict.fromkeys((*FIELD_FEATURES, KEEP_VOLUMES, CONFIGS, SERVICE_MAP), ""),
+        **dict.fromkeys((*CAPABILITIES_FOR_0_14_COORDINATORS, NEWEST_FIELDS), ""),
     }

@@ -7,7 +7,7 @@
 Without an engine, the agent runs only process tasks. Existing containers are neither stopped nor restarted, and their
 state is unknown until the engine is available again. After the engine has been unavailable for `UNAVAILABLE_AFTER_S`,
 it is removed from the node's list of executors so that no new container tasks are scheduled here. `docker_health`
-reports the failure to the coordinators sooner, but they store that report only from feature level 0.5.
+reports the failure to the coordinators sooner.
 
 If Docker is disabled in the settings, the agent accepts no new container tasks but still manages the existing
 containers, which would otherwise keep running unmonitored alongside their replacements. If no engine is listening in

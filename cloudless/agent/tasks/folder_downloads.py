@@ -129,8 +129,6 @@ class TaskFolders:
                 target,
                 self._read,
                 mounted,
-                marks_generated=desired.marks_generated_files,
-                marks_preexisting=desired.marks_preexisting_changes,
                 reverted=desired.reverted_folder_digests,
             )
         except OSError as error:

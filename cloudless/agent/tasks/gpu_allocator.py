@@ -15,6 +15,7 @@ from pathlib import Path
 
 from loguru import logger
 
+from cloudless.adapters.host.durable_files import atomic_writer
 from cloudless.agent.tasks.volumes.locks import MAY_RUN
 from cloudless.core.model import ExecutorKind, TaskDesired
 from cloudless.core.tasks.gpus import Gpu, build_gpu_variables, choose_gpus, count_assigned_gpus
@@ -89,7 +90,7 @@ class GpuAllocator:
             raise ExecutorUnavailable(blocker)
         if count := count_assigned_gpus(desired.spec):
             free = self._find_free(desired.id)
-            if self._has_legacy_gpu_task():
+            if self._has_unallocated_gpu_task():
                 free.reverse()  # a program without an allocation uses the first GPU by default
             chosen = choose_gpus(free, count, self._allocations.get(desired.id, ()))
             others = {task_id: ids for task_id, ids in self._allocations.items() if self._holds(task_id)}
@@ -117,10 +118,8 @@ class GpuAllocator:
         taken = {gpu_id for ids in others for gpu_id in ids}
         return [gpu for gpu in self._find() if gpu.id not in taken]
 
-    def _has_legacy_gpu_task(self) -> bool:
-        """Return whether any task uses GPUs without a recorded allocation. Such tasks were started by an earlier
-        cloudless release.
-        """
+    def _has_unallocated_gpu_task(self) -> bool:
+        """Return whether any task uses GPUs that are only counted, and therefore has no allocation."""
         specs = (task.desired.spec for task in self._tasks.values() if not is_final(task.state))
         return any(spec.requests.gpus > 0 and not spec.gives_gpus for spec in specs)
 
@@ -143,6 +142,5 @@ class GpuAllocator:
         return task.attempt > 0 and task.state in MAY_RUN
 
     def _save(self, allocations: Mapping[str, tuple[str, ...]]) -> None:
-        temporary = self._path.with_suffix(".new")
-        temporary.write_text(json.dumps(allocations), encoding="utf-8")
-        temporary.replace(self._path)
+        with atomic_writer(self._path, sync=False) as file:
+            file.write(json.dumps(allocations).encode())

@@ -97,15 +97,13 @@ def get(node_id: str) -> None:
 def _warn_about_nodes(nodes: Sequence[Node]) -> None:
     """Warn about node problems that the PHASE column does not show."""
     from cloudless.cli.output.problem_views import format_problems
-    from cloudless.core.tasks.node_feature_warnings import BE_REACHED, find_memory_limit_problem
+    from cloudless.core.tasks.node_feature_warnings import find_memory_limit_problem
 
     problems = [problem for node in nodes for problem in node.cluster_problems]
     for line in format_problems(problems, wide=current().output == "wide", with_fix=False):
         click.echo(line, err=True)
     nodes_by_reason: dict[str, list[str]] = {}
     for node in nodes:
-        if (error := node.info.unable.get(BE_REACHED, "")) and not node.cluster_problems:  # an older coordinator
-            click.echo(f"warning: coordinators cannot connect to {node.id}: {error}", err=True)
         if reason := find_memory_limit_problem(node.info.unable):
             nodes_by_reason.setdefault(reason, []).append(node.id)
     for reason, names in nodes_by_reason.items():

@@ -24,8 +24,8 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
         db_mb = response.etcd_db_bytes / 1024**2
         # Without a quorum, node and task states are not updated, so these are the last known numbers.
         age = f", {format_duration(header.staleness_s)} ago" if response.health == "unavailable" else ""
-        # Older coordinators do not report the desired task count. During a rollout, extra tasks may be running.
-        desired = max(response.tasks_wanted, response.tasks_running) or response.tasks_total
+        # During a rollout, extra tasks may be running.
+        desired = max(response.tasks_wanted, response.tasks_running)
         leader = f"{header.leader_id} (term {header.term})" if header.leader_id else "none"
         show_fields(
             options,
@@ -73,11 +73,10 @@ def _describe_health(response: GetStatusResponse) -> str:
 
 
 def _describe_problems(options: Options, response: GetStatusResponse) -> str:
-    """Describe the cluster's problems. Coordinators older than 0.5 send only the messages."""
     lines = format_problems(
         response.cluster_problems, omitted=response.cluster_problems_omitted, wide=options.output == "wide"
     )
-    return "\n".join(lines) or "\n".join(response.problems)
+    return "\n".join(lines)
 
 
 def _describe_unavailable_nodes(response: GetStatusResponse) -> str:

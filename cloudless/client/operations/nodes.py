@@ -18,7 +18,6 @@ from cloudless.client.transport.rpc_catalog import (
     UPDATE_NODE,
 )
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
 from cloudless.rpc.v1.node_pb2 import (
     GetNodeRequest,
@@ -102,10 +101,7 @@ def read_disk_usage(
     from cloudless.rpc.v1.usage_pb2 import ReadDiskUsageRequest
 
     request = ReadDiskUsageRequest(read=read, node_ids=node_ids)
-    try:
-        return client.call(READ_DISK_USAGE, request, timeout_s=max(client.timeout_s, READ_DISK_USAGE.attempt_s))
-    except MethodNotAllowed as error:
-        raise MethodNotAllowed("the coordinators cannot measure disks", hint="run `cloudless upgrade`") from error
+    return client.call(READ_DISK_USAGE, request, timeout_s=max(client.timeout_s, READ_DISK_USAGE.attempt_s))
 
 
 def cordon_node(client: Client, node_id: str, *, request_id: str = "", if_revision: int = 0) -> UpdateNodeResponse:

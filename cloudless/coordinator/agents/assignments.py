@@ -5,16 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.coordinator.agents.agent_session import AgentSession
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.drill_isolation import is_drill, isolate_task
 from cloudless.core.keys import Kind
 from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.reverted_folders import list_reverted_folders
-from cloudless.core.tasks.node_features import field_feature_of
-from cloudless.core.tasks.registry_digests import inline_digest
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import is_replicated_service, keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -73,15 +70,13 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     A terminated task is always sent as stopped, so that an agent that has lost its journal does not run it again.
     """
     desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
-    if desired.spec.registry_digest and not _supports_digests(view, desired.node_id):
-        desired = replace(desired, spec=inline_digest(desired.spec))
     if is_drill(view):
         desired = replace(desired, spec=isolate_task(desired.spec))
     if any(volume.folder and volume.persistent for volume in desired.spec.volumes):
         desired = replace(
             desired,
-            marks_generated_files=has_reached(feature_level_of(view), feature_gates.GENERATED_FILES),
-            marks_preexisting_changes=has_reached(feature_level_of(view), feature_gates.FILE_ROLLBACKS),
+            marks_generated_files=True,
+            marks_preexisting_changes=True,
             reverted_folder_digests=list_reverted_folders(view, desired.namespace, desired.spec),
         )
     workload = view.workloads.get((desired.namespace, desired.workload))
@@ -90,17 +85,7 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     if not is_replicated_service(workload.record):
         return replace(desired, keeps_image_volumes=True, discards_writable_layer=True)
     resumes = desired.task_generation == workload.record.resumed_generation
-    reuses_container = not desired.run and has_reached(feature_level_of(view), feature_gates.CONTAINER_RESTARTS)
-    return replace(desired, keeps_image_volumes=True, resumes=resumes, reuses_container=reuses_container)
-
-
-def _supports_digests(view: View, node_id: str) -> bool:
-    node = view.nodes.get(node_id)
-    return (
-        node is not None
-        and node.info is not None
-        and field_feature_of(feature_gates.REGISTRY_DIGESTS) in node.info.capabilities
-    )
+    return replace(desired, keeps_image_volumes=True, resumes=resumes, reuses_container=not desired.run)
 
 
 def _list_unreadable_task_ids(view: View) -> list[str]:

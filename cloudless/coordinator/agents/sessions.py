@@ -39,7 +39,7 @@ from cloudless.coordinator.agents.task_status_writer import ReportWriter
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.ca_rotation import list_trusted_authorities
 from cloudless.core.identity.identity_uri import IdentityKind
@@ -47,9 +47,7 @@ from cloudless.core.identity.trusted_coordinators import list_coordinators
 from cloudless.core.keys import Kind
 from cloudless.core.model import AuthorityPurpose, NodeInfo, NodeSpec, TaskDesired, TaskObserved
 from cloudless.core.state import Applied
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.state_machine import Transition
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc import codec
@@ -372,10 +370,6 @@ class Sessions:
                     )
                 ]
             )
-        if info.restarting and not has_reached(
-            feature_level_of(self._replica.machine), feature_gates.AGENT_RESTART_NOTICE
-        ):
-            return
         await self._admission.enroll(info)
 
     async def _read(

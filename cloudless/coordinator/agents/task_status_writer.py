@@ -20,13 +20,11 @@ from loguru import logger
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.commit_tracing import report_span
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import TaskObserved
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Task
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.tasks.hostnames import is_hostname
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Stale
 from cloudless.observability import tracing
 from cloudless.ports import Clock
@@ -170,29 +168,14 @@ class ReportWriter:
         return task.observed is not None and task.observed.sequence >= report.sequence
 
     def _adds_hostname(self, task: Task, report: TaskObserved) -> bool:
-        """A task that has terminated below the feature level reports its host name afterward."""
-        is_missing = task.observed is not None and not task.observed.hostname and is_hostname(report.hostname)
-        return is_missing and has_reached(feature_level_of(self._replica.machine), feature_gates.STABLE_HOST_NAMES)
+        """The stored report of a terminated task may have no host name, which its replacement must inherit."""
+        return task.observed is not None and not task.observed.hostname and is_hostname(report.hostname)
 
     def _build_change(self, task: Task, report: TaskObserved) -> Change:
         if task.ended and task.observed is not None:
             report = replace(task.observed, sequence=report.sequence, hostname=report.hostname)
         key = keys.task_observed(report.task_id)
-        level = feature_level_of(self._replica.machine)
-        if not has_reached(level, feature_gates.TASK_RETRIES):
-            report = replace(report, retries=None)
-        if report.gpus and not has_reached(level, feature_gates.TASK_GPUS):
-            report = replace(report, gpus=())
-        if (report.ephemeral_paths or report.declared_paths) and not has_reached(level, feature_gates.IMAGE_VOLUMES):
-            report = replace(report, ephemeral_paths=(), declared_paths=())
-        if not has_reached(level, feature_gates.TASK_HEALTH_DETAILS):
-            prefetch = report.prefetch and replace(report.prefetch, declared_paths=())
-            report = replace(report, readiness_failure="", prefetch=prefetch, crash_history=None, down_since_ms=0)
-        if (report.reason_code or report.folder_warning) and not has_reached(level, feature_gates.REASON_CODES):
-            report = replace(report, reason_code="", folder_warning="")
-        if report.hostname and not (
-            has_reached(level, feature_gates.STABLE_HOST_NAMES) and is_hostname(report.hostname)
-        ):
+        if report.hostname and not is_hostname(report.hostname):
             report = replace(report, hostname="")
         return Change(
             puts=(PutRecord(key, report),),

@@ -7,14 +7,14 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.manifest import PRIORITY_MAX
 from cloudless.core.model import NamespaceRecord
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level, revision_of
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -57,7 +57,6 @@ class NamespaceHandlers:
             desired = replace(existing, **updates)
             if desired == existing:
                 return WriteDecision(None, {})
-            require_level(view, "namespace settings", feature_gates.NAMESPACE_PRIVILEGES)
             summary = ", ".join(f"{field}={value}" for field, value in updates.items())
             record = PutRecord(key, replace(desired, updated_at_ms=self._access.clock.wall_ms()))
             change = Change(

@@ -20,7 +20,7 @@ from cloudless.coordinator.api.taints import change_taints, check_taints
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.coordinator.monitoring.problems.messages import to_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import find_storage_node, list_repositories, list_restorable
 from cloudless.core.manifest.names import LABEL_DESCRIPTION, LABEL_LENGTH_MAX, is_label_name
 from cloudless.core.model import NodeInfo, NodeSpec, TaskDesired, WorkloadMode
@@ -38,8 +38,6 @@ from cloudless.core.scheduling import describe_taint
 from cloudless.core.scheduling.node_equivalence import NUMERIC_LABELS, millionths
 from cloudless.core.standbys.evacuations import can_drain
 from cloudless.core.state import Node, View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -85,7 +83,7 @@ class NodeHandlers:
             is_new = request.create and request.node_id not in view.nodes
             node = Node(request.node_id) if is_new else find_node(view, request.node_id)
             check_revision(_revision(node), request.options, f"node {node.id}")
-            spec, summary = _build_spec(node.spec, request, self._access.clock.wall_ms(), feature_level_of(view))
+            spec, summary = _build_spec(node.spec, request, self._access.clock.wall_ms())
             if len(spec.labels) > LABELS_MAX:
                 raise InvalidSpec(
                     [FieldViolation("set_labels", f"node {node.id} would have more than {LABELS_MAX} labels")]
@@ -251,15 +249,14 @@ def find_node(view: View, node_id: str) -> Node:
     return node
 
 
-def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int, level: str) -> tuple[NodeSpec, str]:
+def _build_spec(spec: NodeSpec, request: pb.UpdateNodeRequest, now_ms: int) -> tuple[NodeSpec, str]:
     """Apply an update request to a node spec, and return the new spec with a summary of the changes."""
     actions = []
     if request.HasField("draining"):
         until_ms = now_ms + int(request.drain_deadline_s * 1000) if request.drain_deadline_s else 0
         cordoned = spec.cordoned or request.draining
         spec = replace(spec, draining=request.draining, cordoned=cordoned, drain_until_ms=until_ms)
-        if has_reached(level, feature_gates.DRAIN_START_TIME):
-            spec = replace(spec, drain_since_ms=(spec.drain_since_ms or now_ms) if request.draining else 0)
+        spec = replace(spec, drain_since_ms=(spec.drain_since_ms or now_ms) if request.draining else 0)
         within = f" within {request.drain_deadline_s:g} s" if until_ms else ""
         actions.append(f"drain{within}" if request.draining else "stop draining")
     if request.HasField("cordoned"):

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.state_access import ClusterSetting, StateAccess
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import SchedulerRecord
 from cloudless.core.scheduling import get_scheduler_settings, validate_scheduler_settings
 from cloudless.core.scheduling.settings import DEFAULT_BALANCE, WEIGHTS
-from cloudless.core.state.cluster_view import feature_level_of, revision_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
@@ -40,9 +39,7 @@ class SchedulerHandlers:
         )
 
     async def SetScheduler(self, request: pb.SetSchedulerRequest, context: Any) -> pb.SetSchedulerResponse:
-        if has_reached(feature_level_of(self._access.view), feature_gates.PROJECT_SPREADING):
-            request = _complete_weights(request)
-        written = await self._access.change_setting(SCHEDULER, request, context)
+        written = await self._access.change_setting(SCHEDULER, _complete_weights(request), context)
         view = self._access.view
         return pb.SetSchedulerResponse(
             header=self._access.header(written.revision),

@@ -49,10 +49,10 @@ class TaskHandlers:
         def decide(view: View) -> WriteDecision:
             task = _get_modifiable_task(view, request.task_id)
             restart = task_restart_and_stop.restart(view, task, self._access.clock.wall_ms())
-            answer = {"attempt": restart.attempt, "replaced": restart.replaced}
+            answer = {"attempt": restart.attempt}
             if restart.change is None:
                 return WriteDecision(None, answer)
-            message = "restarted by replacing it" if restart.replaced else f"restarted on {task.desired.node_id}"
+            message = f"restarted on {task.desired.node_id}"
             return WriteDecision(
                 with_puts(restart.change, self._access.event("TaskRestarted", f"task/{task.id}", message)), answer
             )

@@ -25,7 +25,7 @@ from cloudless.coordinator.controllers.controller import wait_for_event
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.membership.autopilot_planner import MembershipDecision, MembershipStep, plan_membership
 from cloudless.core.cluster.membership.bootstrap import BootstrapStanding
 from cloudless.core.cluster.membership.member_history import MembershipHistory, start_history, update_history
@@ -44,7 +44,6 @@ from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import to_stored_code
 from cloudless.core.state import Applied
 from cloudless.core.state.cluster_view import feature_level_of, revision_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -314,9 +313,8 @@ class Autopilot:
             waits=tuple(replace(wait, reason_code=to_stored_code(wait.reason_code, level)) for wait in decision.waits),
             since_ms=stored.since_ms,
             dropped_member_ids=tuple(self._dropped),
+            voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())),
         )
-        if has_reached(level, feature_gates.PEAK_VOTERS):
-            status = replace(status, voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())))
         if replace(status, term=stored.term) == stored:
             return
         status = replace(status, since_ms=self._clock.wall_ms())

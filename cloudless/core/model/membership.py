@@ -54,7 +54,7 @@ class AutopilotStatus(Record):
     report the status.
 
     `dropped_member_ids` lists the learners that were removed because they made no progress. They may request to join
-    again. `voters_peak` is the highest number of voters that the cluster has had, or 0 before feature level 0.12.
+    again. `voters_peak` is the highest number of voters that the cluster has had, or 0 if unknown.
     """
 
     term: int = 0

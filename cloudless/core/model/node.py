@@ -22,7 +22,7 @@ from cloudless.core.model.unknown_fields import Record
 NODE_LABEL, HOSTNAME_LABEL = "cloudless.io/node", "cloudless.io/hostname"
 """Built-in labels that contain the ID and the name of each node.
 
-The labels are computed instead of stored, so nodes that run earlier releases have them too.
+The labels are computed instead of stored.
 """
 ARCH_LABEL, KERNEL_ARCH_LABEL = "cloudless.io/arch", "cloudless.io/kernel-arch"
 """The CPU architectures of a node's operating system and kernel. The second label is set only if they differ."""
@@ -66,7 +66,7 @@ class NodeSpec(Record):
 
     `drain_until_ms` is the wall-clock deadline of a drain, or 0 for no deadline. At the deadline, the remaining tasks
     are stopped regardless of availability. The deadline is compared with the leader's clock, so clock skew can make a
-    drain end early or late. `drain_since_ms` is the start of the drain, and is stored from feature level 0.12.
+    drain end early or late. `drain_since_ms` is the start of the drain.
 
     `deleted_volumes` lists the IDs of persistent volumes that the agent must delete or has already deleted.
     `trashed_volumes` lists the IDs of deleted volumes that the agent must retain in its trash (`core.volumes.trash`).
@@ -102,11 +102,10 @@ class NodeInfo(Record):
     - `stale` means that the record was restored from a backup and the agent has not reported since then.
     - `devices` lists the paths of the devices that can be passed to containers.
     - `network` is None until the agent has received a service map.
-    - `conditions` lists the faults that the agent currently detects on the node. It is stored from feature level 0.5.
-    - `memory_reserve_mb` is the memory that the node reserves for the system. It is not included in `capacity`, and is
-      stored from feature level 0.5.
-    - `memory_used_percent` is the host's measured memory use, or 0 if unknown. It is stored from feature level 0.13.
-    - `downloads` is None if the agent or the feature level is older than 0.14.
+    - `conditions` lists the faults that the agent currently detects on the node.
+    - `memory_reserve_mb` is the memory that the node reserves for the system. It is not included in `capacity`.
+    - `memory_used_percent` is the host's measured memory use, or 0 if unknown.
+    - `downloads` is None if the agent has not reported them.
     """
 
     id: str

@@ -46,7 +46,7 @@ class SecurityContext(Evolving):
     applies, unless `run_as_user_name` is set. That name refers to a user in the image or, for a process, on the node.
 
     If no user is specified, `run_as_non_root` gives a process its own unprivileged user and rejects a container whose
-    image runs as root. None, which all records from before 0.2 contain, is treated as False: the task runs as the
+    image runs as root. A stored spec may have None, which is treated as False: the task runs as the
     agent's user or the image's user.
 
     Capabilities (see `CAPABILITIES`) are dropped first and then added. `private_tmp` gives the task its own /tmp.

@@ -253,7 +253,7 @@ class TaskObserved(Record):
     changed in this attempt. `probe_failures` counts the attempts that were stopped because the liveness probe failed.
 
     `retries` counts consecutive restarts. It is reset by a manual restart or after the task has run for a minute, and
-    it is None if an older agent does not report it. `gpus` lists the IDs of the GPUs that are assigned to the task.
+    it may be None in a stored report. `gpus` lists the IDs of the GPUs that are assigned to the task.
 
     `ephemeral_paths` are the paths that the image declares and whose data is discarded when the task is replaced.
     `declared_paths` are all paths that the image of a Compose service declares.

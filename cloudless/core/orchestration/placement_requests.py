@@ -6,7 +6,7 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration.task_transactions import Template
 from cloudless.core.scheduling import PlacementRequest, VolumeLocation, fixed_ports
 from cloudless.core.scheduling.required_features import needed_devices, needed_features
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4, PROTECT_VOLUMES
+from cloudless.core.tasks.node_features import PROTECT_VOLUMES
 from cloudless.core.volumes.protection_declarations import declares_protection
 from cloudless.core.volumes.task_binding import UNBOUND, Binding
 
@@ -21,8 +21,6 @@ def build_placement_request(
     """
     spec, place = template.spec, binding.place
     needs = needed_features(spec)
-    if len(binding.volumes) > sum(volume.persistent for volume in spec.volumes):  # the slot has an image volume
-        needs = tuple(sorted({*needs, FIELDS_OF_0_4}))
     if place is None and declares_protection(record.spec):
         needs = tuple(sorted({*needs, PROTECT_VOLUMES}))
     return PlacementRequest(

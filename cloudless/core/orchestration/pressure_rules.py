@@ -34,7 +34,7 @@ def fits_any_node(request: PlacementRequest, capacity: FreeCapacity) -> bool:
 def describe_full_disk(node: Node) -> str:
     """Describe the disk problem that prevents a node from starting tasks, or return "" if there is none.
 
-    Older agents and clusters have no conditions. They only report that the node cannot start tasks.
+    A node may also report that it cannot start tasks without having a disk condition.
     """
     if node.info is None or not node.reachable or node.info.restarting:
         return ""

@@ -3,7 +3,7 @@
 
 With KEEP_REPLACEMENT, a lost task is asked to stop once its replacement is available. If its node reconnects before
 that, the original task keeps running, so a short outage causes no additional downtime. The lost task is asked to stop
-as soon as it is replaced if it must not run twice (`stopAfter`), or if the workload uses the defaults of release 0.1.
+as soon as it is replaced if it must not run twice (`stopAfter`), or if its record has no `defaults_level`.
 
 With the other policies, the desired state of the lost task remains running, so that it can be kept when its node
 reconnects. Until then it does not count as a replica. It is abandoned if its node is removed or its template is
@@ -18,13 +18,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.model import Reconcile, WorkloadRecord
 from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.slot_selection import task_rank
 from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.state.cluster_view import View
-from cloudless.core.versions import has_reached
 
 REPORT_GRACE_S = 5.0
 """The seconds that a reconnected agent is given to report the status of its tasks."""
@@ -36,7 +34,7 @@ def may_keep_original(record: WorkloadRecord) -> bool:
     """
     if record.spec.reconcile is not Reconcile.KEEP_REPLACEMENT:
         return True
-    return not record.spec.stop_after_s and has_reached(record.defaults_level, feature_gates.RECONCILE_DEFAULT)
+    return not record.spec.stop_after_s and bool(record.defaults_level)
 
 
 def keeps_lost_task(record: WorkloadRecord, occupant: Occupant, replacement: Occupant | None = None) -> bool:

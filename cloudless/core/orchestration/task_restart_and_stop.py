@@ -13,14 +13,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.condition_evictions import describe_condition, has_unmanaged_data
 from cloudless.core.orchestration.task_transactions import DecisionStamp, stop_task
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of, find_runtime_failure
-from cloudless.core.versions import has_reached, level_of
+from cloudless.core.state.cluster_view import Task, View, find_runtime_failure
 from cloudless.errors import Conflict
 
 STOPPED_BY_USER = ReasonCode.STOPPED_BY_USER.marker
@@ -32,18 +31,15 @@ _STARTING_STATES = (None, TaskState.ACCEPTED, TaskState.STARTING)
 class Restart:
     """The plan for restarting a task.
 
-    `change` terminates the attempt with the number `attempt`, and is None if the task is already starting. `replaced`
-    is set if a new task replaces the task instead.
+    `change` terminates the attempt with the number `attempt`, and is None if the task is already starting.
     """
 
     change: Change | None
     attempt: int
-    replaced: bool = False
 
 
 def restart(view: View, task: Task, now_ms: int) -> Restart:
-    """Plan an in-place restart of a task. If the cluster or the agent does not support restarts, plan a replacement
-    instead.
+    """Plan an in-place restart of a task.
 
     Raises Conflict if the task is not active, or if its node or its container runtime is unavailable.
     """
@@ -67,8 +63,6 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     attempt = task.observed.attempt if task.observed is not None else 0
     if task.state in _STARTING_STATES:
         return Restart(None, max(0, attempt - 1))
-    if not _can_restart(view, node):
-        return Restart(stop(task, now_ms, "restarted by a user"), attempt, replaced=True)
     key = keys.task_desired(task.id)
     change = Change(
         puts=(PutRecord(key, replace(task.desired, restart_attempt=attempt)),),
@@ -93,10 +87,3 @@ def _require_active(task: Task) -> None:
         )
     if not task.wanted:
         raise Conflict(f"task {task.id} is being stopped: {task.desired.reason}")
-
-
-def _can_restart(view: View, node: Node) -> bool:
-    agent = level_of(node.info.version) if node.info is not None else ""
-    return has_reached(feature_level_of(view), feature_gates.TASK_RESTARTS) and has_reached(
-        agent, feature_gates.TASK_RESTARTS
-    )

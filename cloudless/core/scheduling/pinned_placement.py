@@ -38,8 +38,8 @@ def find_static_obstacle(request: PlacementRequest, node: Node) -> Obstacle | No
 
     Only obstacles that are independent of the node's current tasks are considered.
 
-    Before release 0.5, a 32-bit system on a 64-bit kernel had the kernel's architecture as its label. A task that
-    matches only that label gets a non-evicting obstacle, so that an upgrade stops no task and abandons no volume.
+    A stored task may have been placed on a 32-bit system by the architecture of its 64-bit kernel. A task that matches
+    only that label gets a non-evicting obstacle, so that it is not stopped and no volume is abandoned.
     """
     assert node.info is not None
     label_keys = tuple(sorted(referenced_label_keys(request)))

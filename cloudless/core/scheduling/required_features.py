@@ -12,19 +12,22 @@ from cloudless.core.tasks.gpus import count_assigned_gpus
 from cloudless.core.tasks.node_features import (
     BLOCK_EGRESS,
     CONTAINER_GPUS,
+    FILES,
     GPUS,
     LIMIT_CPU,
     LIMIT_MEMORY,
     LIMIT_PIDS,
     MOUNTS,
     RUN_AS_USER,
+    SECRETS,
 )
 from cloudless.core.tasks.reported_devices import is_reported
 
 
 def needed_features(spec: TaskSpec | WorkloadSpec) -> tuple[str, ...]:
     """Return the sorted node features that a task with this spec requires."""
-    common = (*find_field_features(spec), *network_drives.list_features(spec))
+    file_features = (name for name, entries in ((SECRETS, spec.secrets), (FILES, spec.files)) if entries)
+    common = (*find_field_features(spec), *network_drives.list_features(spec), *file_features)
     if spec.executor is not ExecutorKind.PROCESS:
         container_features = {
             CONTAINER_GPUS: count_assigned_gpus(spec) > 0,

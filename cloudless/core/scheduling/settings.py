@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
 from cloudless.core.model import SchedulerRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, find_record
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View, find_record
 from cloudless.errors import FieldViolation
 
 WEIGHTS = ("pack", "balance", "affinity", "locality", "reliability", "cost", "network")
 DEFAULT_BALANCE = 50
-"""A new cluster stores this weight. Older clusters without stored settings keep the defaults of `SchedulerRecord`."""
+"""A new cluster stores this weight. Clusters without stored settings keep the defaults of `SchedulerRecord`."""
 SCHEDULER_WEIGHT_MAX = 1_000
 REBALANCE_AFTER_S = (5, 86_400)
 """The allowed range of `rebalance_after_s`.
@@ -26,8 +24,7 @@ def get_scheduler_settings(view: View) -> SchedulerRecord:
 
 def spreads_projects(view: View) -> bool:
     """Return whether the scheduler applies `node_load` and `project_services`."""
-    is_supported = has_reached(feature_level_of(view), feature_gates.PROJECT_SPREADING)
-    return is_supported and get_scheduler_settings(view).balance > 0
+    return get_scheduler_settings(view).balance > 0
 
 
 def validate_scheduler_settings(record: SchedulerRecord) -> list[FieldViolation]:

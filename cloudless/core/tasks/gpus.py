@@ -1,6 +1,6 @@
 """Assign GPUs to a task and build the environment variables that identify them.
 
-For a task that an earlier release stored (`TaskSpec.gives_gpus` is not set), GPUs are only counted, and the task's
+For a stored task without `TaskSpec.gives_gpus`, GPUs are only counted, and the task's
 access to them does not change.
 """
 

@@ -20,35 +20,36 @@ LABEL_LENGTH_MAX = 253
 LIMIT_PIDS = "limit-pids"
 RUN_AS_USER = "run-as-user"
 MOUNTS = "mounts"
-SECRETS, FILES, KEEP_VOLUMES = "secrets", "files", "keep-volumes"
+SECRETS, FILES = "secrets", "files"
 GPUS, CONTAINER_GPUS = "give-gpus", "give-containers-gpus"
 MOVE_VOLUMES = "move-volumes"
 PROTECT_VOLUMES = "protect-volumes"
 RETAIN_VOLUMES = "retain-deleted-volumes"
-CONFIGS = "configs"
+KEEP_VOLUMES = "keep-volumes"
 SERVICE_MAP = "service-map"
-"""Supported by every agent since release 0.3."""
-NEWER_FIELDS = "fields-of-0.2"
-"""Supported by every agent since release 0.2. This feature covers all fields that an older agent would ignore."""
 FIELDS_OF_0_3 = "fields-of-0.3"
-"""Covers the fields that release 0.3 introduced. Supported by every agent since that release."""
 FIELDS_OF_0_4 = "fields-of-0.4"
-"""Covers the fields that release 0.4 introduced. Supported by every agent since that release."""
 BLOCK_EGRESS = "block-egress"
 """Supported by every node that is not in plain mode. Agents do not report this feature."""
 START = "start-tasks"
 
-FIELD_RELEASES = ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14", "0.15")
-"""The releases that can have manifest fields which an older agent would ignore, up to and including this release."""
-
 
 def field_feature_of(release: str) -> str:
-    """Return the node feature that covers the manifest fields of a release, such as "0.3"."""
+    """Return the node feature that covers the manifest fields that a release introduces."""
     return f"fields-of-{release}"
 
 
-FIELD_FEATURES = tuple(map(field_feature_of, FIELD_RELEASES))
-"""The features that the agents of this release report for the manifest fields that they support."""
+NEWEST_FIELDS = field_feature_of("0.15")
+"""The feature for the manifest fields of this release, which the agents of the previous release lack."""
+CAPABILITIES_FOR_0_14_COORDINATORS = (
+    *map(field_feature_of, ("0.2", "0.3", "0.4", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13", "0.14")),
+    "keep-volumes",
+    "configs",
+    "service-map",
+)
+"""Every agent reports these, because a 0.14 coordinator tests for them. Delete this constant in release 0.16."""
+FIELD_FEATURES = (*CAPABILITIES_FOR_0_14_COORDINATORS[:-3], NEWEST_FIELDS)
+
 
 _BETWEEN_LABELS = re.compile(r",|\s+(?=[^\s,=]+\s*=)")
 
@@ -60,11 +61,8 @@ FEATURE_DESCRIPTIONS: Mapping[str, str] = {
     MOUNTS: "create private mounts for tasks",
     SECRETS: "provide secrets to tasks",
     FILES: "provide files to tasks",
-    CONFIGS: "provide configs to tasks",
-    SERVICE_MAP: "use the service map",
-    **{field_feature_of(release): f"read release {release} manifest fields" for release in FIELD_RELEASES},
-    NEWER_FIELDS: "read newer manifest fields",
-    KEEP_VOLUMES: "store persistent volumes",
+    **dict.fromkeys(CAPABILITIES_FOR_0_14_COORDINATORS, "work with a 0.14 coordinator"),
+    NEWEST_FIELDS: "read the manifest fields of this release",
     GPUS: "assign GPUs to tasks",
     CONTAINER_GPUS: "assign GPUs to containers",
     MOVE_VOLUMES: "move persistent volumes",
@@ -75,13 +73,11 @@ FEATURE_DESCRIPTIONS: Mapping[str, str] = {
     BE_REACHED: "be reached by coordinators",
 }
 """A description of each feature, worded to follow "cannot"."""
-_VERSION_FEATURES = frozenset({CONFIGS, SERVICE_MAP, *FIELD_FEATURES})
-"""The features that a node lacks only if its agent is outdated."""
 
 
 def describe_missing_feature(feature: str) -> str:
     """Return the message for a node that lacks `feature`. The message starts with "cannot"."""
-    hint = " (this feature requires a newer agent)" if feature in _VERSION_FEATURES else ""
+    hint = " (this feature requires a newer agent)" if feature == NEWEST_FIELDS else ""
     return network_drives.describe_feature(feature) or f"cannot {FEATURE_DESCRIPTIONS.get(feature, feature)}{hint}"
 
 

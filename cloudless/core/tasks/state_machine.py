@@ -128,7 +128,7 @@ def step(task: LocalTask, event: Event, now: Moment) -> Outcome:
 
 
 def _record_hostname(task: LocalTask, event: Event) -> LocalTask:
-    """Remember the host name of the task's latest container, which an earlier release may have started."""
+    """Remember the host name of the task's latest container, which the journal may lack."""
     instance = event.instance if isinstance(event, Started | Exited | Adopted) else None
     if instance is None or not instance.hostname or not keeps_hostname(task.desired):
         return task

@@ -16,7 +16,6 @@ from typing import cast
 from cloudless.client.operations.file_copy.extraction import extract_archive
 from cloudless.client.operations.file_copy.packing import CHUNK_BYTES, END_MARKER, pack_path
 from cloudless.client.operations.file_copy.target_name import CopyPath, choose_target_name
-from cloudless.client.operations.tasks.agent_requests import explain_old_coordinator
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import COPY_TASK_FILES
 from cloudless.client.transport.sync_client import Client
@@ -170,8 +169,7 @@ def _open_copy(
 
     with closing(cast("Generator[CopyTaskFilesResponse]", client.duplex(COPY_TASK_FILES, open_requests))) as responses:
         try:
-            with explain_old_coordinator("copy files"):
-                first = next(responses, CopyTaskFilesResponse())
+            first = next(responses, CopyTaskFilesResponse())
             if not first.HasField("started"):
                 raise Unavailable("the connection was lost before the copy started", hint="try the copy again")
             yield _Copy(streams[-1], first.started, responses)

@@ -55,8 +55,8 @@ def reject_duplicates_of_default(client: Client, manifests: Manifests, namespace
 
     This can happen when another namespace is selected implicitly.
 
-    The namespace is implicit if it comes from the context or CLOUDLESS_NAMESPACE. Releases before 0.4 applied such a
-    manifest to `default`, so the user probably wants to update that workload.
+    The namespace is implicit if it comes from the context or CLOUDLESS_NAMESPACE. The user then probably wants to
+    update the existing workload.
     """
     if source is NamespaceSource.OPTION:
         return

@@ -1,7 +1,6 @@
 """Insert `metadata.namespace` into the text of a manifest.
 
-The namespace is sent inside the manifest because an older coordinator would ignore a new request field and write to
-`default`. YAML is edited in place, because loading and dumping it would change unquoted `env` values such as `022`.
+YAML is edited in place, because loading and dumping it would change unquoted `env` values such as `022`.
 """
 
 from __future__ import annotations

@@ -8,11 +8,10 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, contextmanager, nullcontext, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from typing import cast
 
-from cloudless.client.operations.tasks.agent_requests import explain_old_coordinator
 from cloudless.client.transport.rpc_catalog import EXEC_TASK, EXEC_TASK_AS_USER
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Unavailable
@@ -125,8 +124,7 @@ def start_command(
 
     with closing(cast("Generator[ExecTaskResponse]", client.duplex(method, open_requests))) as responses:
         try:
-            with explain_old_coordinator("run a command as another user") if user else nullcontext():
-                first = next(responses, ExecTaskResponse())
+            first = next(responses, ExecTaskResponse())
             if first.WhichOneof("body") != "started":
                 raise Unavailable("cannot determine whether the remote command was started")
             yield ExecSession(opened[-1], responses)

@@ -24,11 +24,6 @@ def restart_task(client: Client, task_id: str, request_id: str, timeout_s: float
     """
     request = RestartTaskRequest(options=WriteOptions(request_id=request_id), task_id=task_id)
     response = client.call(RESTART_TASK, request)
-    if response.replaced:
-        return (
-            "cannot be restarted in place: its node or a coordinator runs an older cloudless version. Instead, the "
-            "task " + _wait_for_stop(client, task_id, timeout_s)
-        )
     if not timeout_s:
         return "is being restarted"
 

@@ -44,7 +44,7 @@ def warn_after_apply(results: Iterable[ApplyResult], reported: Collection[Worklo
 
 
 def warn_before_scale(client: Client, namespace: str, name: str, replicas: int) -> None:
-    """Report the warnings about scaling a workload to `replicas`. Coordinators before 0.4 return none."""
+    """Report the warnings about scaling a workload to `replicas`."""
     with suppress(UserError):
         request = GetWorkloadRequest(namespace=namespace, name=name, planned_replicas=replicas)
         for warning in client.call(GET_WORKLOAD, request).warnings:

@@ -1,7 +1,4 @@
-"""Read the rollouts of several workloads in rounds, where the first request of each round is a long poll.
-
-An older coordinator ignores the wait and responds immediately, so the rounds become ordinary polling.
-"""
+"""Read the rollouts of several workloads in rounds, where the first request of each round is a long poll."""
 
 from __future__ import annotations
 

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
-from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.workloads.dry_run_warnings import warn_about_workload
 from cloudless.client.operations.workloads.queries import explain_workload
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
@@ -18,9 +16,9 @@ from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, LIST_REVISIONS, UPDATE_ROLLOUT
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.task_counts import format_task_counts
-from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, RolloutFailed, UserError, WaitTimeout
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, RolloutFailed, WaitTimeout
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
-from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, RestartCondition
+from cloudless.rpc.v1.objects_pb2 import RestartCondition
 from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
     GetRolloutRequest,
@@ -28,7 +26,6 @@ from cloudless.rpc.v1.workload_pb2 import (
     ListRevisionsRequest,
     Revision,
     RolloutAction,
-    RolloutOutcome,
     UpdateRolloutRequest,
     Workload,
 )
@@ -64,32 +61,8 @@ def get_rollout(client: Client, namespace: str, name: str, *, read: ReadOptions 
 
 
 def poll_rollout(watch: RolloutWatch, name: str, generation: int = 0) -> GetRolloutResponse:
-    """Return the status of a workload with the `outcome` for `generation`, or for the latest rollout.
-
-    A coordinator that is older than 0.6 reports no outcome, so the client then computes it in the same way.
-    """
-    response, namespace = watch.read(name, generation), watch.namespace
-    if not response.HasField("outcome"):
-        outcome = _compute_outcome(response, namespace, name, generation)
-        if outcome.state == "succeeded":  # the response does not count the tasks that are still stopping
-            response.surplus = _count_stopping(watch.client, namespace, name)
-            outcome = _compute_outcome(response, namespace, name, generation)
-        response.outcome.CopyFrom(outcome)
-    return response
-
-
-def _compute_outcome(response: GetRolloutResponse, namespace: str, name: str, generation: int) -> RolloutOutcome:
-    from cloudless.rpc.rollout_outcome import build_outcome  # slow to import, because it loads the planners
-
-    return build_outcome(response, f"{namespace}/{name}", generation)
-
-
-def _count_stopping(client: Client, namespace: str, name: str) -> int:
-    """Count the tasks of a workload that were asked to stop and are on a reachable node."""
-    with suppress(UserError):
-        tasks = list_tasks(client, namespace, name)
-        return sum(task.desired.desired != DESIRED_RUNNING and task.state != "UNKNOWN" for task in tasks)
-    return 0
+    """Return the status of a workload with the `outcome` for `generation`, or for the latest rollout."""
+    return watch.read(name, generation)
 
 
 def list_revisions(client: Client, namespace: str, name: str, *, read: ReadOptions | None = None) -> list[Revision]:
@@ -170,7 +143,7 @@ def wait_rolled_out(
     def poll() -> tuple[bool, str, str]:
         nonlocal goal, response
         watch.start_round([name])
-        response = poll_rollout(watch, name, goal.awaited if goal else applied)
+        response = watch.read(name, goal.awaited if goal else applied)
         record = response.workload.record
         if goal is None:
             superseded = 0 < applied < record.rollout_generation
@@ -256,11 +229,13 @@ def wait_completed(client: Client, namespace: str, name: str, timeout_s: float) 
 def check_rollout(response: GetRolloutResponse, goal: RolloutTarget) -> tuple[bool, str]:
     """Return whether a rollout has succeeded, and a description of any remaining work.
 
-    Pass the response of `poll_rollout` for `goal.awaited`. Raises RolloutFailed if the rollout has failed.
+    Raises RolloutFailed if the rollout has failed.
     """
     outcome = response.outcome
-    if outcome.generation != goal.awaited:
-        outcome = _compute_outcome(response, goal.namespace, goal.name, goal.awaited)
+    if outcome.generation != goal.awaited:  # The first response is read before the goal is known.
+        from cloudless.rpc.rollout_outcome import build_outcome  # slow to import, because it loads the planners
+
+        outcome = build_outcome(response, goal.qualified_name, goal.awaited)
     if outcome.state == "failed":
         raise RolloutFailed(outcome.message, hint=outcome.hint)
     return outcome.state == "succeeded", outcome.message

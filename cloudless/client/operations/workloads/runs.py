@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import AbstractContextManager
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.workloads.rollouts import get_rollout
 from cloudless.client.operations.workloads.wait_causes import WaitCauses
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import LIST_RUNS, START_RUN
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.control_characters import escape_controls
@@ -22,13 +20,11 @@ ACTIVE_STATES = ("PENDING", "RUNNING", "UNKNOWN")
 def start_run(client: Client, namespace: str, name: str, args: Sequence[str] = (), *, request_id: str = "") -> int:
     """Request a run and return its number. `args` replace the workload's arguments. Raises NotFound or Conflict."""
     request = StartRunRequest(options=WriteOptions(request_id=request_id), namespace=namespace, name=name, args=args)
-    with _explain_old_coordinator():
-        return client.call(START_RUN, request).number
+    return client.call(START_RUN, request).number
 
 
 def list_runs(client: Client, namespace: str, name: str, *, read: ReadOptions | None = None) -> ListRunsResponse:
-    with _explain_old_coordinator():
-        return client.call(LIST_RUNS, ListRunsRequest(read=read, namespace=namespace, name=name))
+    return client.call(LIST_RUNS, ListRunsRequest(read=read, namespace=namespace, name=name))
 
 
 def get_run(client: Client, namespace: str, name: str, number: int, *, read: ReadOptions | None = None) -> RunStatus:
@@ -61,7 +57,3 @@ def require_success(namespace: str, name: str, run: RunStatus) -> None:
             f"run {run.number} of workload {namespace}/{name} did not succeed: {escape_controls(run.message)}",
             hint=f"run `cloudless workload runs {namespace}/{name}` to see the history",
         )
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.9", "manage runs")

@@ -18,7 +18,7 @@ _STAYS_PENDING = "the cluster continues by itself once you have removed the caus
 
 
 class WaitCauses:
-    """The causes in one wait, keyed by `namespace/name`. A coordinator that is older than 0.14 reports none."""
+    """The causes in one wait, keyed by `namespace/name`."""
 
     def __init__(self, timeout_s: float, *, outlook: str = _STAYS_PENDING) -> None:
         self._outlook = outlook

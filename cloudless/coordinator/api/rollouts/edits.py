@@ -22,7 +22,6 @@ from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import require_pushed
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.manifest import WorkloadManifest
@@ -30,10 +29,8 @@ from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.orchestration.rollout_operations import restart, undo
 from cloudless.core.secrets import renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
-from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, UserError
 from cloudless.rpc.v1 import edit_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -61,8 +58,6 @@ class EditHandlers:
         source = await self._prepare_source(request, edit, context) if request.update_source else None
 
         def build_plan(view: View) -> EditPlan:
-            if edit.route or running is not None:
-                require_level(view, "route edits, stops and starts through this API", feature_gates.EDITS_AS_RELEASES)
             existing = _get_changeable(view, request.namespace, request.name)
             check_revision(existing.mod_revision, request.options, f"workload {request.name}")
             plan = EditPlan(self._access, view, existing, edit, running, source)
@@ -135,11 +130,7 @@ class EditHandlers:
         async with self._queue.acquire(current_actor()):
             view = await self._access.read_view(ReadOptions(), context)
             existing = view.workloads.get((request.namespace or "default", request.name))
-            if (
-                existing
-                and is_compose_service(existing.record)
-                and has_reached(feature_level_of(view), feature_gates.EDITS_AS_RELEASES)
-            ):
+            if existing and is_compose_service(existing.record):
                 return await prepare_source_update(view, existing.record, edit)
         return None
 

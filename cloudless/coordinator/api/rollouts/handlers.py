@@ -24,7 +24,6 @@ from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks
 from cloudless.coordinator.api.workloads import find_workload, render_manifest
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.workers.planner_thread import MakePlan, plan_inline
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import describe_pins, require_pushed
 from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.core.manifest import diff_fields
@@ -38,12 +37,10 @@ from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import renew_images
 from cloudless.core.secrets import list_versions, renew_secrets, require_versions_exist
 from cloudless.core.state import View, Workload
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.releases import find_project, find_rolled_back, is_compose_service
 from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
 from cloudless.core.tasks.task_template import with_template
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.rollout_outcome import build_outcome
@@ -124,7 +121,7 @@ class RolloutHandlers:
             record = replace(changed.record, updated_at_ms=self._access.clock.wall_ms())
             if request.action in _TASK_CREATING_ACTIONS:
                 warnings[:] = find_replacement_warnings(view, existing.record, record.spec)
-            if request.keep_files and not deployed and has_reached(feature_level_of(view), feature_gates.IMAGE_VOLUMES):
+            if request.keep_files and not deployed:
                 record = replace(record, resumed_generation=record.task_generation)
             message = "restarted" if restarting else f"rollout {_ACTION_PAST_TENSE[request.action]}"
             change = build_rollout_write(view, replace(changed, record=record), message)

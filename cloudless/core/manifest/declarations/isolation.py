@@ -6,7 +6,7 @@ from functools import partial
 
 from cloudless.core.manifest import container, security_context, security_options, tmpfs
 from cloudless.core.manifest.declarations import privilege_rules
-from cloudless.core.manifest.fields.declaration import Field, NamedRecords, Record, RecordList, Since
+from cloudless.core.manifest.fields.declaration import Field, NamedRecords, Record, RecordList
 from cloudless.core.manifest.fields.value_types import (
     FLAG,
     MEMORY,
@@ -18,7 +18,7 @@ from cloudless.core.manifest.fields.value_types import (
     Literals,
     TextList,
 )
-from cloudless.core.model import CAPABILITIES, RLIMIT_NAMES, Device, ExecutorKind, Rlimit
+from cloudless.core.model import CAPABILITIES, RLIMIT_NAMES, Device, Rlimit
 
 _DNS_LIST = TextList(container.ITEMS_MAX)
 
@@ -51,21 +51,18 @@ CONTAINERS = (
         "container.tty",
         FLAG,
         "Allocates a terminal for the container's main process. All output is then logged as stdout.",
-        since="0.2",
     ),
     Field(
         "stdin",
         "container.stdin",
         FLAG,
         "Keeps the container's standard input open, so that an interactive shell does not exit.",
-        since="0.2",
     ),
     Field(
         "hostname",
         "container.hostname",
         Custom(container.read_hostname, TEXT),
         "The host name of the container. By default, it is generated and kept across restarts.",
-        since="0.2",
         label="name",
     ),
     Field(
@@ -73,7 +70,6 @@ CONTAINERS = (
         "container.domainname",
         Custom(container.read_hostname, TEXT),
         "The domain of the container. `hostname -f` prints the host name followed by this domain.",
-        since="0.7",
         label="name",
     ),
     Field(
@@ -82,14 +78,12 @@ CONTAINERS = (
         Custom(container.read_extra_hosts, container.EXTRA_HOSTS),
         "Additional host names and their IP addresses, such as `db: 10.0.0.7`. Use `host-gateway` for the address of "
         "the node.",
-        since="0.2",
     ),
     Field(
         "dns.servers",
         "container.dns.servers",
         Custom(container.read_dns_servers, _DNS_LIST),
         "The IP addresses of the DNS servers that the container uses.",
-        since="0.2",
         reported_as="dns",
     ),
     Field(
@@ -97,7 +91,6 @@ CONTAINERS = (
         "container.dns.search",
         Custom(container.read_dns_search, _DNS_LIST),
         "The search domains that the container uses to resolve short names.",
-        since="0.2",
         reported_as="dns",
     ),
     Field(
@@ -105,7 +98,6 @@ CONTAINERS = (
         "container.dns.options",
         Custom(container.read_dns_options, _DNS_LIST),
         "Resolver options from resolv.conf(5), such as `ndots:2`.",
-        since="0.2",
         reported_as="dns",
     ),
     Field(
@@ -114,28 +106,24 @@ CONTAINERS = (
         FLAG,
         "Resolves [cluster names first](network.md#use-your-own-dns-servers), so that `dns.servers` and "
         "`dns.search` apply only to other names.",
-        since="0.7",
     ),
     Field(
         "previewDiskLimit",
         "container.preview_disk_mb",
         MEMORY,
         "The cluster sets this field in a [preview](previews.md), and rejects it elsewhere.",
-        since="0.12",
     ),
     Field(
         "shmSize",
         "container.shm_mb",
         MEMORY,
         "The size of `/dev/shm`. If it is 0, Docker's default of 64 MiB applies.",
-        since="0.2",
     ),
     Field(
         "sysctls",
         "container.sysctls",
         container.SYSCTLS,
         "Kernel parameters to set for the container, such as `net.core.somaxconn: 1024`.",
-        since="0.2",
         privilege=privilege_rules.find_unsafe_sysctls,
     ),
     Field(
@@ -144,7 +132,6 @@ CONTAINERS = (
         FLAG,
         "Runs the container in the node's network. The container then listens directly on the node's ports, so you "
         "cannot set `containerPort`.",
-        since="0.2",
         privilege=True,
     ),
     Field(
@@ -152,7 +139,6 @@ CONTAINERS = (
         "container.host_pid",
         FLAG,
         "Shares the node's PID namespace, so that the container can see the node's processes.",
-        since="0.3",
         privilege=True,
     ),
     Field(
@@ -160,7 +146,6 @@ CONTAINERS = (
         "container.host_ipc",
         FLAG,
         "Shares the node's shared memory and semaphores with the container. `shmSize` then has no effect.",
-        since="0.3",
         privilege=True,
     ),
     Field(
@@ -169,7 +154,6 @@ CONTAINERS = (
         Custom(container.read_owner, TEXT),
         "Makes each task a sidecar of a task of this workload (the owner). The sidecar runs on the owner's node and "
         "joins the selected namespaces of the owner's container.",
-        since="0.7",
         label="name",
     ),
     Field(
@@ -177,15 +161,13 @@ CONTAINERS = (
         "container.sidecar_of.network",
         FLAG,
         "Joins the owner's network namespace. The sidecar then has the owner's address, names, ports and DNS settings.",
-        since="0.7",
     ),
-    Field("sidecarOf.pid", "container.sidecar_of.pid", FLAG, "Joins the owner's PID namespace.", since="0.7"),
+    Field("sidecarOf.pid", "container.sidecar_of.pid", FLAG, "Joins the owner's PID namespace."),
     Field(
         "sidecarOf.ipc",
         "container.sidecar_of.ipc",
         FLAG,
         "Joins the owner's IPC namespace. The owner must set `shareableIpc`.",
-        since="0.7",
     ),
     Field(
         "sidecarOf.exec",
@@ -193,14 +175,12 @@ CONTAINERS = (
         FLAG,
         "Runs the command of a scheduled workload inside the owner's container, like `docker exec`. See "
         "[jobs](releases.md#jobs-inside-a-container).",
-        since="0.9",
     ),
     Field(
         "sidecarOf.whenReady",
         "container.sidecar_of.when_ready",
         FLAG,
         "Delays every start of the sidecar until the owner's task is ready, for example until a VPN is connected.",
-        since="0.7",
     ),
     Field(
         "sidecarOf.privilegedOwner",
@@ -208,7 +188,6 @@ CONTAINERS = (
         FLAG,
         "Allows the sidecar to join a task that has privileges, such as a host path or an added capability. The "
         "sidecar could use these privileges through the shared namespaces.",
-        since="0.7",
         privilege=True,
     ),
     Field(
@@ -216,14 +195,12 @@ CONTAINERS = (
         "container.shareable_ipc",
         FLAG,
         "Allows sidecars to join the container's IPC namespace, which includes `/dev/shm`.",
-        since="0.7",
     ),
     Field(
         "tmpfs",
         "container.tmpfs",
         Custom(tmpfs.read_tmpfs, tmpfs.MOUNTS),
         'In-memory directories and their mount options, such as `/run: size=64m,exec` or `/tmp: ""`.',
-        since="0.3",
     ),
     Field(
         "devices",
@@ -236,14 +213,12 @@ CONTAINERS = (
         ),
         "Devices to pass from the node to the container. The devices must exist on the node. You can write an entry "
         "as a plain path.",
-        since="0.2",
     ),
     Field(
         "containerLabels",
         "container.labels",
         Custom(container.read_container_labels, container.LABELS),
         "Docker labels to set on the container, for tools on the node that read them.",
-        since="0.2",
     ),
 )
 
@@ -280,7 +255,6 @@ SECURITY = (
         "security_context.privileged",
         FLAG,
         "Gives the container full root access to the node that it runs on.",
-        since="0.2",
         privilege=True,
         docker_only=True,
     ),
@@ -290,7 +264,6 @@ SECURITY = (
         Custom(partial(security_context.read_owner, kind="user"), NAME_OR_NUMBER, security_context.format_owner),
         "The user that the task runs as. For a container, a user name is looked up in the image. For a process task, "
         "it is looked up on the node. By default, the executor or the image determines the user.",
-        since=(Since("0.2", when=lambda _, spec: spec.security_context.run_as_user_name),),
         privilege=privilege_rules.find_process_user,
         label="name or number",
     ),
@@ -300,7 +273,6 @@ SECURITY = (
         Custom(partial(security_context.read_owner, kind="group"), NAME_OR_NUMBER, security_context.format_owner),
         "The group that the task runs as. Only containers accept a group name. By default, a process uses the "
         "primary group of its user on the node.",
-        since=(Since("0.3", when=lambda _, spec: spec.security_context.run_as_group_name),),
         privilege=privilege_rules.find_process_group,
         docker_only=lambda spec: spec.security_context.run_as_group_name,
         label="name or number",
@@ -314,7 +286,6 @@ SECURITY = (
             security_context.format_groups,
         ),
         "Additional groups for the container's user, specified by name or number.",
-        since="0.3",
         docker_only=True,
     ),
     Field(
@@ -323,7 +294,6 @@ SECURITY = (
         Custom(security_options.read_security_options, TextList(security_options.OPTIONS_MAX)),
         "Security options, as for Docker's `--security-opt`. You can use `no-new-privileges`, `apparmor=PROFILE`, "
         "`label=…`, `seccomp=unconfined` and `systempaths=unconfined`. Custom seccomp profiles are not supported.",
-        since="0.3",
         privilege=privilege_rules.find_security_options,
         docker_only=True,
     ),
@@ -334,13 +304,6 @@ SECURITY = (
         "Prevents the task from running as root. If this field is `true`, cloudless rejects a container whose image "
         "runs as root. A process task runs as its own unprivileged user by default, unless you set `runAsUser`. To "
         "run a process task as the agent's user instead, set this field to `false`.",
-        since=(
-            Since("0.2", feature=""),
-            Since(
-                "0.2",
-                when=lambda _, spec: spec.executor is ExecutorKind.DOCKER and spec.security_context.run_as_non_root,
-            ),
-        ),
         privilege=privilege_rules.find_agent_user,
     ),
     Field(

@@ -7,7 +7,7 @@ from functools import partial
 from cloudless.core.manifest import probes, rollout
 from cloudless.core.manifest.container import read_stop_signal
 from cloudless.core.manifest.declarations.task import COMMAND
-from cloudless.core.manifest.fields.declaration import Computed, Field, Inline, Nested, Record, Since, always
+from cloudless.core.manifest.fields.declaration import Computed, Field, Inline, Nested, Record, always
 from cloudless.core.manifest.fields.value_types import (
     FLAG,
     NAME_OR_NUMBER,
@@ -31,13 +31,10 @@ _WEEK = Duration(max_s=7 * 86_400.0)
 _MONTH = Duration(max_s=30 * 86_400.0)
 _TASK_COUNT = Integer(0, rollout.REPLICAS_MAX)
 _THRESHOLD = Integer(1, probes.THRESHOLD_MAX)
-_SIGNALS_OF_0_2 = frozenset(
-    "SIGTERM SIGINT SIGQUIT SIGHUP SIGUSR1 SIGUSR2 SIGWINCH SIGABRT SIGALRM SIGCONT SIGKILL SIGRTMIN+3".split()
-)
 
 
 def _read_drain_timeout(fields: Fields, name: str) -> float | None:
-    """Parse `drainTimeout`. The default is stored as None, so that it requires no feature level."""
+    """Parse `drainTimeout`. The default is stored as None, like an omitted field."""
     timeout_s = _HOUR.read(fields, name, DRAIN_TIMEOUT_S)
     return None if timeout_s == DRAIN_TIMEOUT_S else timeout_s
 
@@ -139,7 +136,6 @@ _PROBE = Nested(
                 Custom(probes.read_image_check, Inline(Record(Probe, ())), lambda _: {}),
                 "Uses the image's `HEALTHCHECK` instruction as the probe. In that case, the image also provides the "
                 "defaults for `period`, `timeout` and `failureThreshold`.",
-                since="0.3",
                 docker_only=True,
                 label="`{}`",
             ),
@@ -188,14 +184,12 @@ _PROBE = Nested(
                 _WEEK,
                 "For `readinessProbe`, how long the failed checks of a starting task do not count toward failing a "
                 "Compose release.",
-                since=(Since("0.12", feature=""),),
             ),
             Field(
                 "preferImage",
                 "prefers_image",
                 FLAG,
                 "For `readinessProbe`, uses the image's `HEALTHCHECK` and its timing instead if the image has one.",
-                since=(Since("0.12", feature=""),),
             ),
             Field(
                 "requiredPorts",
@@ -203,7 +197,6 @@ _PROBE = Nested(
                 TextList(PORTS_MAX),
                 "For `readinessProbe`, the names of the ports that must also accept connections before the task "
                 "becomes ready. They are not checked while the task is ready, not even by a `tcp` check.",
-                since=(Since("0.12", feature=""),),
             ),
         ),
         prepare=probes.prepare_probe,
@@ -234,7 +227,6 @@ HEALTH = (
         FLAG,
         "Keeps Docker from running the `HEALTHCHECK` of the image, like `docker run --no-healthcheck`. An `exec` probe "
         "has the same effect. The field is ignored if a probe uses `image`.",
-        since="0.7",
     ),
     Field(
         "restartPolicy.policy",
@@ -267,7 +259,6 @@ HEALTH = (
         Custom(_read_drain_timeout, _HOUR, lambda stored_s: _HOUR.write(resolve_drain_timeout_s(stored_s))),
         "How long the stop signal waits for the requests that proxies have already sent to the task. If it is 0, the "
         "signal does not wait for requests. See [rollouts](tasks.md#requests-in-flight).",
-        since=(Since("0.5", feature=""),),
     ),
     Field(
         "stopGrace",
@@ -281,10 +272,6 @@ HEALTH = (
         "stop_signal",
         Custom(read_stop_signal, NAME_OR_NUMBER),
         "The signal that is sent to stop the task. By default, it is the image's stop signal or SIGTERM.",
-        since=(
-            Since("0.2"),
-            Since("0.3", when=lambda _, spec: spec.stop_signal and spec.stop_signal not in _SIGNALS_OF_0_2),
-        ),
         label="the name or number of a Unix signal, such as `SIGINT`",
     ),
     Field(
@@ -295,7 +282,6 @@ HEALTH = (
         "and then signals the remaining processes. `CONTROL_GROUP` signals all processes at the same time. In a "
         "container, only the first process receives the signal.",
         newer_default=lambda spec: KillMode.MIXED,
-        since=(Since("0.2", feature=""),),
     ),
     Field(
         "init",
@@ -304,7 +290,6 @@ HEALTH = (
         "Runs Docker's init as the container's first process to reap zombie processes. It has no effect if the image "
         "has its own init.",
         newer_default=lambda spec: True,
-        since=(Since("0.2", feature=""),),
     ),
     Field(
         "lostAfter",
@@ -416,7 +401,6 @@ ROLLOUT = (
         FLAG,
         "Applies `maxSurge` even if the tasks write to volumes, so that a new task starts before the old task stops. "
         "The old task still stops first if a volume contains the data of a database server.",
-        since=(Since("0.7", feature=""),),
         docker_only=True,
     ),
     Field(
@@ -426,7 +410,6 @@ ROLLOUT = (
         "Keeps the traffic on each old task until its replacement is available. With `maxSurge: 0`, an update also "
         "starts new tasks first if that is safe and there is capacity. See "
         "[rollouts](tasks.md#start-first-updates-of-compose-services).",
-        since=(Since("0.12", feature=""),),
     ),
     Field(
         "rollout.rollbackRelease",
@@ -434,14 +417,12 @@ ROLLOUT = (
         FLAG,
         "For a Compose service, makes `autoRollback` restore all services of the project as soon as this service "
         "fails during a release.",
-        since=(Since("0.12", feature=""),),
     ),
     Field(
         "rollout.skipHomePageCheck",
         "rollout.skip_home_page_check",
         FLAG,
         "Turns off the [home page check](releases.md#the-home-page-check) of a Compose service.",
-        since=(Since("0.13", feature=""),),
     ),
     Field(
         "rollout.requireSnapshot",
@@ -449,7 +430,6 @@ ROLLOUT = (
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
         "Does not start a new version if the [undo snapshot](standbys.md#if-a-snapshot-fails) of a "
         "protected volume has failed.",
-        since=(Since("0.12", when=lambda spec, _: spec.rollout.require_snapshot is not None, feature=""),),
         default_label="true for migrations with `rollbackRelease`, otherwise false",
     ),
 )

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from cloudless.core.manifest import names
-from cloudless.core.manifest.fields.declaration import Field, Record, RecordList, Since
+from cloudless.core.manifest.fields.declaration import Field, Record, RecordList
 from cloudless.core.manifest.fields.value_types import FLAG, TEXT, Custom, Text, TextList
 from cloudless.core.model import NetworkAlias
-
-_GATE = (Since("0.7", feature=""),)
-"""These fields are not part of a task, so they do not restrict its placement."""
 
 _ALIAS = Record(
     NetworkAlias,
@@ -37,7 +34,6 @@ NAME_RESOLUTION = (
         RecordList(_ALIAS, names.NETWORK_NAMES_MAX, "a mapping with a `name` field"),
         "[Aliases](network.md#names-within-a-network) that only the containers in the workload's networks "
         "can resolve. These aliases can contain dots, and several workloads can share one.",
-        since=_GATE,
     ),
     Field(
         "networkNames.containers",
@@ -45,14 +41,12 @@ NAME_RESOLUTION = (
         Custom(names.read_container_names, TextList(names.NETWORK_NAMES_MAX)),
         "Container names and host names. They resolve like `networkNames.aliases`, unless a route has the same host "
         "name.",
-        since=_GATE,
     ),
     Field(
         "networkNames.links",
         "service.names.links",
         Custom(names.read_links, names.LINKS),
         "Names that only this workload's containers can resolve. `database: db` makes `database` resolve like `db`.",
-        since=_GATE,
     ),
     Field(
         "trafficBeforeReady",
@@ -60,7 +54,6 @@ NAME_RESOLUTION = (
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
         "Sends connections to [running tasks that are not ready](network.md#connections-before-a-task-is-ready)"
         " while no task is ready. Routes still use only ready tasks.",
-        since=(Since("0.7", when=lambda spec, _: spec.service.traffic_before_ready is not None, feature=""),),
         default_label="true for Compose services, otherwise false",
     ),
 )

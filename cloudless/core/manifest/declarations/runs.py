@@ -7,13 +7,12 @@ from functools import partial
 from cloudless.core.manifest import runs
 from cloudless.core.manifest.container import read_working_dir
 from cloudless.core.manifest.declarations.task import COMMAND, ENV
-from cloudless.core.manifest.fields.declaration import Field, Nested, Record, RecordList, Since
+from cloudless.core.manifest.fields.declaration import Field, Nested, Record, RecordList
 from cloudless.core.manifest.fields.value_types import NAME_OR_NUMBER, PATH, TEXT, Choice, Custom, Duration, Text
 from cloudless.core.manifest.security_context import format_owner, read_owner
 from cloudless.core.model.run import OverlapPolicy, PreDeployStep, RunSchedule
 
 STEPS_MAX = 10
-_SINCE = (Since("0.9", feature=""),)
 _TIMEOUT = Duration(max_s=30 * 86_400.0)
 
 _SCHEDULE = Record(
@@ -91,7 +90,6 @@ RUNS = (
         "schedule",
         Nested(_SCHEDULE, title="Schedule"),
         "Runs the workload at fixed times instead of continuously. See [jobs](../guides/jobs.md).",
-        since=_SINCE,
         label="mapping",
     ),
     Field(
@@ -100,6 +98,5 @@ RUNS = (
         RecordList(_STEP, STEPS_MAX, "a mapping such as {command: [./migrate]}", complete=runs.check_step),
         "Steps that run in order, once for each new task template, before any replica uses the template. If a step "
         "fails, the rollout fails. See [jobs](../guides/jobs.md#run-a-migration-before-each-release).",
-        since=_SINCE,
     ),
 )

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from cloudless.core.manifest import placement
-from cloudless.core.manifest.fields.declaration import Computed, Field, Record, RecordList, Since, always
+from cloudless.core.manifest.fields.declaration import Computed, Field, Record, RecordList, always
 from cloudless.core.manifest.fields.value_types import (
     CPU,
     MEMORY,
@@ -160,7 +160,6 @@ REPLICAS = (
         ),
         "Workloads in the same namespace that must start before this workload. As a shorthand, you can list only the "
         "names, as in `after: [db]`. See [start order](tasks.md#start-order).",
-        since=(Since("0.3", feature=""),),
     ),
     Field(
         "priority",
@@ -322,7 +321,6 @@ PLACEMENT = (
         "The name of a [placement group](tasks.md#keep-workloads-on-one-node). The workloads of a "
         "namespace that have the same group run on the same node, and move together. A workload's own volumes and "
         "placement rules take precedence. You cannot combine this field with `mode: PER_NODE`.",
-        since=(Since("0.7", feature=""),),
         label="name",
     ),
     Field(

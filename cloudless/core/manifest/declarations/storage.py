@@ -5,15 +5,12 @@ from __future__ import annotations
 from cloudless.core.manifest import file_permissions, files, secrets, volumes
 from cloudless.core.manifest.declarations import privilege_rules
 from cloudless.core.manifest.declarations.protection import PROTECT
-from cloudless.core.manifest.fields.declaration import Computed, Field, Record, RecordList, Since
+from cloudless.core.manifest.fields.declaration import Computed, Field, Record, RecordList
 from cloudless.core.manifest.fields.value_types import FLAG, NAME_OR_NUMBER, PATH, STORAGE, TEXT, Custom, Text
 from cloudless.core.manifest.names import ITEM_NAME
 from cloudless.core.model import ConfigFile, ExecutorKind, SecretUse, Volume
-from cloudless.core.tasks import node_features
 
 _PROCESS = (ExecutorKind.PROCESS,)
-_DRIVE_GATE = (Since("0.3", feature=""),)
-"""The node features for a network drive depend on the drive (`core.tasks.network_drives.list_features`)."""
 
 _VOLUME = Record(
     Volume,
@@ -50,7 +47,6 @@ _VOLUME = Record(
             "Keeps the volume after the task or the workload is deleted. When a replica's task is replaced, the new "
             "task runs on the same node and gets the same volume. You cannot combine this field with `hostPath`, "
             "`size` or `mode: PER_NODE`. See [volumes](../guides/volumes.md).",
-            since=(Since("0.2", feature=node_features.KEEP_VOLUMES),),
         ),
         Field(
             "shared",
@@ -68,7 +64,6 @@ _VOLUME = Record(
             "number of workloads and replicas can mount the volume, and they all run on the node that stores it. By "
             "default, cloudless warns about multiple writers and blocks a second database server from using the "
             "volume. Set `shared` to disable both checks.",
-            since="0.3",
             label="name",
         ),
         PROTECT,
@@ -80,7 +75,6 @@ _VOLUME = Record(
             "available on every node. To copy the folder's files into a persistent volume instead, also set "
             "`persistent` and `claim`. If you later upload the folder again, cloudless updates the copies but keeps "
             "any file that was modified in the volume.",
-            since=(Since("0.3", when=lambda volume, _: volume.folder or volume.folder_digest),),
             label="name of an uploaded folder",
         ),
         Field(
@@ -88,7 +82,6 @@ _VOLUME = Record(
             "sub_path",
             Custom(volumes.read_sub_path, PATH),
             "The path of a file or subdirectory to mount instead of the whole persistent volume or folder.",
-            since="0.3",
             label="relative path",
             default_label="the whole volume",
         ),
@@ -97,7 +90,6 @@ _VOLUME = Record(
             "no_copy",
             FLAG,
             "Prevents a new volume from being populated with the files from the image.",
-            since="0.3",
         ),
         Field(
             "propagation",
@@ -105,7 +97,6 @@ _VOLUME = Record(
             Custom(volumes.read_propagation, TEXT),
             "The mount propagation mode. With `rslave`, mounts that the node later creates below `hostPath` appear "
             "in the container. With `rshared`, mounts that the container creates also appear on the node.",
-            since="0.3",
             privilege=privilege_rules.find_propagation,
             docker_only=True,
             label="`rprivate`, `rslave`, `rshared`, `private`, `slave` or `shared`",
@@ -118,7 +109,6 @@ _VOLUME = Record(
             "The mount point of the network drive that contains `hostPath`. The task can run on any node that mounts "
             "the drive. By default, one task at a time can write to the volume. Set `shared` to let tasks on several "
             "nodes write to it. See [volumes](storage.md#network-drives).",
-            since=_DRIVE_GATE,
             label="absolute path",
         ),
         Field(
@@ -126,7 +116,6 @@ _VOLUME = Record(
             "driver",
             Custom(volumes.read_driver, TEXT),
             "The Docker volume driver that mounts the volume. Use `local` or the name of a volume plugin.",
-            since=_DRIVE_GATE,
             privilege=privilege_rules.find_volume_plugin,
             unsupported_by=_PROCESS,
         ),
@@ -144,7 +133,6 @@ _VOLUME = Record(
             "volume_name",
             Custom(volumes.read_docker_volume_name, TEXT),
             "The name of the volume in Docker. Unless you also set `driver`, you must create this Docker volume first.",
-            since=_DRIVE_GATE,
             privilege=True,
             unsupported_by=_PROCESS,
             default_label="derived from the workload name",
@@ -188,7 +176,6 @@ def _declare_permissions() -> tuple[Field, ...]:
             'The [permissions](../guides/secrets.md#owner-and-mode) of the file, from `"0000"` to `"0777"`. The '
             "default is `0444` for a container and `0400` for a process task. Setting `uid` or a non-root "
             "`runAsUser` changes the default to `0400`. If you set `gid`, the default is always `0440`.",
-            since="0.4",
             label="octal mode",
             default_label="`0444`, `0400` or `0440`",
         ),
@@ -198,7 +185,6 @@ def _declare_permissions() -> tuple[Field, ...]:
             Custom(file_permissions.read_uid, NAME_OR_NUMBER, file_permissions.format_id),
             "The owner of the file. A user name is looked up in the container image or, for a process task, on the "
             "node.",
-            since="0.4",
             privilege=privilege_rules.find_file_owner,
             label="name or number",
             default_label="the task's user",
@@ -208,7 +194,6 @@ def _declare_permissions() -> tuple[Field, ...]:
             "gid",
             Custom(file_permissions.read_gid, NAME_OR_NUMBER, file_permissions.format_id),
             "The group of the file.",
-            since="0.4",
             privilege=privilege_rules.find_file_group,
             label="name or number",
             default_label="`runAsGroup`",
@@ -242,7 +227,6 @@ _FILE = Record(
             Custom(files.read_config, TEXT),
             "The name of a [stored configuration file](../guides/secrets.md#configuration-files) that you created "
             "with `cloudless config set`. Use it instead of `content`.",
-            since=(Since("0.3", feature=node_features.CONFIGS),),
             label="name of a stored file",
         ),
         *_declare_permissions(),
@@ -254,7 +238,6 @@ FILES = Field(
     "files",
     RecordList(_FILE, 64, "a mapping with path, and content or config", complete=files.check_file),
     "The configuration files to provide to the task.",
-    since=(Since("0.2", feature=node_features.FILES),),
 )
 
 _SECRET = Record(
@@ -283,7 +266,6 @@ _SECRET = Record(
             "path",
             Custom(secrets.read_secret_path, PATH),
             "The absolute path of the file in a container. Use it instead of `file`.",
-            since="0.3",
             docker_only=True,
             label="absolute path",
         ),
@@ -302,7 +284,6 @@ _SECRET = Record(
             Custom(secrets.read_driver_option, TEXT),
             "Passes the secret to a Docker volume driver instead of the task. For example, `data.o` adds the "
             "secret's value to the driver option `o` of the volume named `data`.",
-            since=_DRIVE_GATE,
             label="VOLUME.OPTION",
         ),
     ),
@@ -315,5 +296,4 @@ SECRETS = Field(
     "The [secrets](../guides/secrets.md) to provide to the task. The secrets must be in the workload's "
     "namespace. By default, each secret is a file in the directory `$CLOUDLESS_SECRETS`. As a shorthand, you can "
     "list only the names, as in `secrets: [db-password]`.",
-    since=(Since("0.2", feature=node_features.SECRETS),),
 )

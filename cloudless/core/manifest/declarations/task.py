@@ -6,9 +6,9 @@ import re
 from dataclasses import replace
 
 from cloudless.core.manifest.container import read_working_dir
-from cloudless.core.manifest.fields.declaration import Computed, Field, Since, always
+from cloudless.core.manifest.fields.declaration import Computed, Field, always
 from cloudless.core.manifest.fields.value_types import MEMORY, PATH, Choice, Custom, Text, TextList, TextMap
-from cloudless.core.model import ExecutorKind, ImagePullPolicy, TaskSpec, WorkloadSpec
+from cloudless.core.model import ExecutorKind, ImagePullPolicy
 from cloudless.core.text.field_reader import Fields
 
 ITEMS_MAX = 256
@@ -32,10 +32,6 @@ def _read_env(fields: Fields, name: str, executor: ExecutorKind) -> dict[str, st
     return (_CONTAINER_ENV if executor is ExecutorKind.DOCKER else _PROCESS_ENV).read(fields, name)
 
 
-def _clears_entrypoint(owner: object, spec: TaskSpec | WorkloadSpec) -> bool:
-    return spec.executor is ExecutorKind.DOCKER and spec.command == ("",) and not spec.args
-
-
 ENV = Custom(_read_env, _CONTAINER_ENV, needs=("executor",))
 
 TASK = (
@@ -53,7 +49,6 @@ TASK = (
         "image",
         Text(512),
         "The container image to run. The `docker` executor requires this field.",
-        since=(Since("0.3", when=lambda _, spec: spec.image_digest),),
         docker_only=True,
     ),
     Field(
@@ -70,7 +65,6 @@ TASK = (
         COMMAND,
         'The program to run and its arguments. The `process` executor requires this field. For a container, `[""]` '
         "clears the entrypoint of the image.",
-        since=(Since("0.3", when=_clears_entrypoint),),
         written=always,
         label="list of strings",
     ),
@@ -88,7 +82,6 @@ TASK = (
         ENV,
         "The environment variables of the task. Values such as `022`, `1.10` and `no` are passed exactly as written, "
         "even without quotes. For a container, names can also contain `.` and `-`.",
-        since=(Since("0.3", for_keys=lambda name: "." in name or "-" in name, feature=""),),
         written=always,
     ),
     Field(
@@ -97,7 +90,6 @@ TASK = (
         Custom(read_working_dir, PATH),
         "The working directory of the task. By default, a container uses the working directory of its image, and a "
         "process uses its home directory.",
-        since="0.2",
         label="absolute path",
     ),
     Field(
@@ -106,6 +98,5 @@ TASK = (
         MEMORY,
         "The amount of log output to retain for each run of a task. If it is 0, 20 MiB are retained. For a process, "
         "the limit applies to stdout and stderr separately.",
-        since="0.2",
     ),
 )

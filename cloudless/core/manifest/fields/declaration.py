@@ -17,17 +17,16 @@ from cloudless.core.text.field_reader import Fields
 class Since(NamedTuple):
     """A version gate: the release that introduced a field, or that introduced some of its values.
 
-    The cluster must have reached the feature level `release`. The task also runs only on agents of that release or
-    later, unless `feature` names another node feature, or is "" because agents are not affected.
+    The cluster must have reached the feature level `release`. With `affects_agents`, the task also runs only on agents
+    of that release or later.
 
     The gate applies if the field is set. To restrict it to certain values, set `when`, which is called with the object
-    that contains the field and with the spec. For a mapping, `for_keys` selects the keys that the gate applies to.
+    that contains the field and with the spec.
     """
 
     release: str
     when: Callable[[Any, Any], object] | None = None
-    feature: str | None = None
-    for_keys: Callable[[str], bool] | None = None
+    affects_agents: bool = True
 
 
 class Computed(NamedTuple):
@@ -62,10 +61,10 @@ class Field:
     default: object = None
     """A constant or a `Computed`. With None, the default of the model's attribute applies."""
     newer_default: Callable[[Any], object] | None = None
-    """Return the default for a spec from feature level 0.2 on (`core.manifest.defaults`)."""
+    """Return the default for a spec, if it differs from the default of the model (`core.manifest.defaults`)."""
     required: bool = False
     since: str | tuple[Since, ...] = ()
-    """The release that introduced the field, such as "0.3", or its version gates. Fields of release 0.1 have none."""
+    """The release that introduces the field, or its version gates. It is deleted after that release."""
     privilege: bool | Callable[[Any, Any], Iterable[Privilege]] = False
     """True if setting the field is a privilege, or a function that finds the privileges of an owner and a spec."""
     docker_only: bool | Callable[[Any], object] = False
@@ -79,7 +78,7 @@ class Field:
     is_shorthand: bool = False
     """Whether the field's value can be written in place of the mapping that contains the field."""
     reported_as: str = ""
-    """The path below `spec` that version gates and `docker_only` report instead of the field's own path."""
+    """The path below `spec` that `docker_only` reports instead of the field's own path."""
     label: str = ""
     """The format on the reference page, if the type's label is too general."""
     default_label: str = ""

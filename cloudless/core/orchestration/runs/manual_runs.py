@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.run import OverlapPolicy, Run, RunHistory, RunTrigger
 from cloudless.core.orchestration.runs.history import CONCURRENT_RUNS_MAX, append_run, store_history
@@ -11,7 +11,7 @@ from cloudless.core.orchestration.runs.run_tasks import has_exclusive_data
 from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, Workload, require_level
+from cloudless.core.state.cluster_view import View, Workload
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 
@@ -41,7 +41,6 @@ def plan_manual_run(view: View, workload: Workload, args: tuple[str, ...], now_m
 
 def _require_runnable(view: View, record: WorkloadRecord) -> None:
     name = qualified(record.namespace, record.name)
-    require_level(view, f"cannot run workload {name}, because runs", feature_gates.RUNS)
     if record.deleted_at_ms:
         raise Conflict(f"cannot run workload {name}, because it is being deleted")
     if keys.runs(record.namespace, record.name) in view.quarantined:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.model.run import Run
 from cloudless.core.orchestration.rollout_limits import needs_exclusive_writes
@@ -23,7 +22,6 @@ from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.plan import Change
 from cloudless.core.scheduling import PlacementRequest
 from cloudless.core.state.cluster_view import View
-from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.volumes.task_binding import Binding
 from cloudless.core.waits import NO_WAIT, Wait
 
@@ -66,7 +64,6 @@ class RunStarter(SlotReconciler):
             request,
             # A negative slot keeps the ID distinct from the IDs of replicas.
             seed=build_task_id(self.view, self.workload, -self.run.number, self.run.created_at_ms),
-            needs=tuple(sorted({*request.needs, field_feature_of(feature_gates.RUNS)})),
         )
 
     def _bind_to_owner(self, slot: Slot, binding: Binding) -> Wait:

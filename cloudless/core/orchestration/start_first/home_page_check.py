@@ -14,21 +14,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import BaselineRequest, RolloutPhase, RolloutRecord, Route, ServiceSpec, WorkloadRecord
 from cloudless.core.model.service import RouteProtocol
 from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.orchestration.revisions import find_revision, find_rollout
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.preview_catalog import is_production
 from cloudless.core.state.releases import is_rollback, is_rolled_back_with_release
-from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.port_matching import fit_service
 from cloudless.core.tasks.probes import is_port_check
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.core.versions import has_reached
 
 BASELINE_TIMEOUT_S = 30.0
 """Allows for two probes that time out, and for the restart of an agent."""
@@ -111,7 +109,6 @@ def _is_enabled(record: WorkloadRecord) -> bool:
 def _is_checked_release(view: View, record: WorkloadRecord) -> bool:
     return (
         _is_enabled(record)
-        and has_reached(feature_level_of(view), feature_gates.HOME_PAGE_CHECK)
         and is_rolled_back_with_release(view, record)
         and not is_rollback(view, record)
         and is_production(view, record.namespace)
@@ -129,10 +126,8 @@ def _list_replicas(view: View, record: WorkloadRecord) -> list[Task]:
 
 
 def _list_old_routes(view: View, record: WorkloadRecord, task: Task) -> tuple[Route, ...]:
-    """Return the routes as they reach a ready task of another version, provided that its agent can probe them."""
-    node = view.nodes.get(task.desired.node_id)
-    capabilities = node.info.capabilities if node and node.info else ()
-    if not is_serving(task) or field_feature_of(feature_gates.HOME_PAGE_CHECK) not in capabilities:
+    """Return the routes as they reach a ready task of another version."""
+    if not is_serving(task):
         return ()
     revision = find_revision(view, record, task.desired.task_generation)
     if revision is None or same_task_template(revision.spec, record.spec):

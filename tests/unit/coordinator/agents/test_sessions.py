@@ -35,7 +35,7 @@ from tests.unit.coordinator.leading import CLOCK, report
 @virtually
 async def test_a_session_that_is_cancelled_while_it_ends_is_gone_with_its_reports() -> None:
     """A shed agent disconnects immediately, which cancels the stream during its cleanup."""
-    async with serving() as (cluster, sessions):
+    async with serving() as (cluster, sessions), running(sessions.maps.run()):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())
         await eventually(lambda: "assignments" in agent.heard)
@@ -129,7 +129,7 @@ async def test_a_copy_of_an_agent_gets_in_when_that_is_silent_and_then_it_is_the
             for heartbeats in [HeartbeatTable(CLOCK)]
             for name in ("coordinator-1", "coordinator-2")
         )  # fmt: skip
-        async with running(sessions.run(), sessions.maps.run()), running(elsewhere.run()):
+        async with running(sessions.run(), sessions.maps.run()), running(elsewhere.run(), elsewhere.maps.run()):
             first = {"agent_id": "a", "incarnation": 5, "boot_id": "b1"}
             copy = {"agent_id": "a", "incarnation": 6, "boot_id": "b2"}
             original = Agent(sessions, **first)
@@ -163,7 +163,7 @@ def report_tasks() -> int:
 
 @virtually
 async def test_facts_of_a_node_that_change_during_a_session_are_written_and_only_its_own() -> None:
-    async with serving() as (cluster, sessions):
+    async with serving() as (cluster, sessions), running(sessions.maps.run()):
         agent = Agent(sessions)
         stream = asyncio.create_task(agent.run())
         await eventually(lambda: "assignments" in agent.heard)

@@ -7,7 +7,7 @@ from cloudless.core import keys
 from cloudless.core.model import NodeSpec
 from cloudless.core.network.certificates.certificate_catalog import INTERNAL
 from cloudless.core.network.certificates.tls_hosts import map_tls_hosts
-from cloudless.errors import CloudlessError, Conflict, InvalidSpec, NotFound
+from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import network_pb2 as pb
 from tests.harness.builders import build_map
 from tests.harness.virtual_time import virtually
@@ -22,11 +22,8 @@ ANY = {"host": "*", "allowHttp": True}
 @pytest.mark.parametrize("field", ["trusted_proxies", "proxy_protocol_from"])
 @virtually
 async def test_a_load_balancer_setting_reaches_the_service_map_and_opens_no_private_port(field):
-    async with serving("0.6") as made:
+    async with serving("0.15") as made:
         change = setter(made)
-        with pytest.raises(Conflict, match=r"feature level 0\.7"):
-            await change(**{field: ["10.1.0.0/24"]})
-        await made.level("0.7")
         with pytest.raises(InvalidSpec, match=f"{field}: must be addresses or ranges"):
             await change(**{field: ["lb.example.com"]})
         await change(options={"request_id": "set"}, **{field: ["10.1.0.0/24", "fd00::1"]})
@@ -38,35 +35,16 @@ async def test_a_load_balancer_setting_reaches_the_service_map_and_opens_no_priv
 
 @virtually
 async def test_the_service_map_marks_drained_nodes_but_not_cordoned_nodes():
-    async with serving("0.7") as made:
+    async with serving("0.15") as made:
         for number, spec in enumerate((NodeSpec(cordoned=True), NodeSpec(draining=True)), 1):
             await made.cluster.put(keys.node_spec(f"n{number}"), spec)
             await add_node(made, number, WORKING)
         assert [node.draining for node in build_map(made.cluster.replica.machine).nodes] == [False, True]
 
 
-@pytest.mark.parametrize("route", [ANY, {"hosts": ["a.test", "*"]}, {"host": "a.test", "sticky": True}])
-@virtually
-async def test_a_new_kind_of_route_requires_the_feature_level_and_reports_older_agents(route):
-    async with serving("0.6") as made:
-        await add_node(made, 1, WORKING)
-        with pytest.raises(CloudlessError, match=r"0\.7"):
-            await apply(made.workloads, write("web", ingress=[route]))
-        await made.level("0.7")
-        assert "the proxy on n1 ignores" in str((await apply(made.workloads, write("web", ingress=[route]))).exposure)
-
-
-@virtually
-async def test_a_hold_time_reports_older_agents():
-    async with serving("0.14") as made:
-        await add_node(made, 1, WORKING)
-        applied = await apply(made.workloads, write("web", ingress=[{"host": "a.test", "holdTimeout": 60}]))
-        assert "the proxy on n1 ignores `holdTimeout` and `errorPage`" in str(applied.exposure)
-
-
 @virtually
 async def test_any_host_belongs_to_one_namespace_and_does_not_reserve_named_hosts():
-    async with serving("0.7") as made:
+    async with serving("0.15") as made:
         await apply(made.workloads, write("before", "blog", ingress=["localhost", "*.blog.test"]))
         await apply(made.workloads, write("web", "private", ingress=[ANY]))
         await apply(made.workloads, write("api", "private", ingress=[ANY | {"path": "/api"}]))
@@ -81,7 +59,7 @@ async def test_any_host_belongs_to_one_namespace_and_does_not_reserve_named_host
 
 @virtually
 async def test_no_certificate_is_ordered_for_any_host_even_from_a_private_acme_server():
-    async with serving("0.7") as made:
+    async with serving("0.15") as made:
         await setter(made)(options={"request_id": "acme"}, acme_directory="https://ca.test/directory")
         await apply(made.workloads, write("web", ingress=["*"]))
         tls_hosts = map_tls_hosts(made.cluster.replica.machine)
@@ -90,7 +68,7 @@ async def test_no_certificate_is_ordered_for_any_host_even_from_a_private_acme_s
 
 @virtually
 async def test_only_hosts_without_a_route_are_explained_by_the_route_for_any_host():
-    async with serving("0.7") as made:
+    async with serving("0.15") as made:
         calls = IngressHandlers(build_access(made.cluster), try_port=None, collect_routes=None)
         await add_node(made, 1, WORKING)
         await apply(made.workloads, write("named", "private", ingress=["a.test"]))

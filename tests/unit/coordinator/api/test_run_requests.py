@@ -7,7 +7,7 @@ import pytest
 from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import Role
-from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
+from cloudless.errors import Denied, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.run_pb2 import ListRunsRequest, StartRunRequest
 from tests.harness.virtual_time import virtually
@@ -21,7 +21,7 @@ def build_handlers(coordinator):
 
 @virtually
 async def test_a_repeated_request_adds_one_run_whose_passwords_viewers_cannot_see():
-    async with serving("0.9") as coordinator:
+    async with serving("0.15") as coordinator:
         await coordinator.apply()
         handlers = build_handlers(coordinator)
         request = StartRunRequest(options=WriteOptions(request_id="once"), name="web", args=["--password=hunter2"])
@@ -33,12 +33,9 @@ async def test_a_repeated_request_adds_one_run_whose_passwords_viewers_cannot_se
 
 @virtually
 async def test_invalid_and_unauthorized_requests_are_rejected():
-    async with serving("0.8") as coordinator:
+    async with serving("0.15") as coordinator:
         await coordinator.apply(security={"runAsUser": 0})
         handlers = build_handlers(coordinator)
-        with pytest.raises(Conflict, match="upgrade --finish"):
-            await handlers.StartRun(StartRunRequest(name="web"), CONTEXT)
-        await coordinator.level("0.9")
         with pytest.raises(NotFound):
             await handlers.StartRun(StartRunRequest(name="other"), CONTEXT)
         with pytest.raises(InvalidSpec):

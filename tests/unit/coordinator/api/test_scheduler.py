@@ -136,7 +136,7 @@ async def test_the_schedulers_settings_are_kept_and_checked() -> None:
         assert get_scheduler_settings(cluster.replica.machine).affinity == SchedulerRecord().affinity
         again = await calls.SetScheduler(request, CONTEXT)
         assert again.revision == answer.revision
-        wrong = [cluster_pb2.SetSchedulerRequest(pack=1), cluster_pb2.SetSchedulerRequest(cost=1001)]
+        wrong = [cluster_pb2.SetSchedulerRequest(pack=1, balance=1), cluster_pb2.SetSchedulerRequest(cost=1001)]
         for request in (*wrong, cluster_pb2.SetSchedulerRequest(network=-1)):
             with pytest.raises(InvalidSpec):
                 await calls.SetScheduler(request, CONTEXT)
@@ -151,4 +151,4 @@ async def test_the_schedulers_settings_are_kept_and_checked() -> None:
         with pytest.raises(Conflict):
             await calls.SetScheduler(late, CONTEXT)
         default = await calls.SetScheduler(cluster_pb2.SetSchedulerRequest(defaults=True), CONTEXT)
-        assert (default.settings.pack, default.settings.balance) == (50, 0)
+        assert (default.settings.pack, default.settings.balance) == (0, 50)

@@ -55,16 +55,6 @@ async def test_a_task_is_restarted_in_its_place_once():
 
 
 @virtually
-@pytest.mark.parametrize(("level", "agent"), [("0.1", "0.2.0"), ("0.2", "0.1.0")])
-async def test_where_that_is_not_known_yet_a_new_task_takes_its_place(level, agent):
-    async with serving() as made:
-        tasks, task_id = await begin(made, level=level, agent=agent)
-        assert (await tasks.RestartTask(restart(task_id), None)).replaced
-        assert made.cluster.replica.machine.tasks[task_id].desired.restart_attempt == 0
-        await eventually(lambda: len(made.cluster.wanted()) == 1 and task_id not in made.cluster.wanted())
-
-
-@virtually
 async def test_a_stopped_task_is_replaced_and_a_repeated_request_does_not_stop_the_next_one():
     async with serving() as made:
         tasks, task_id = await begin(made)

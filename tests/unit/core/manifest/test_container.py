@@ -7,10 +7,8 @@ from cloudless.core.manifest import diff_fields, parse_manifest
 from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_record, restore_redacted_values
 from cloudless.core.manifest.serialization import write_spec
-from cloudless.core.manifest.version_gates import find_gated_fields
-from cloudless.core.model import ContainerSettings, Device, Dns, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import ContainerSettings, Device, Dns, WorkloadRecord
 from cloudless.core.scheduling.required_features import needed_features
-from cloudless.core.tasks.node_features import NEWER_FIELDS
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.errors import InvalidSpec
 
@@ -50,17 +48,7 @@ def test_a_field_is_read_and_written_back_and_starts_a_rollout(name):
     assert diff_fields(before, after)
 
 
-@pytest.mark.parametrize("name", SET)
-def test_a_field_keeps_the_task_off_agents_that_would_overlook_it_and_out_of_older_clusters(name):
-    spec = read(**IMAGE, **{name: SET[name]})
-    assert needed_features(spec) == (NEWER_FIELDS,)
-    with pytest.raises(InvalidSpec, match=rf"spec\.{name}.*: this field requires feature level 0.2"):
-        complete_spec(spec, (), None, "0.1")
-    assert complete_spec(spec, (), None, "0.2").spec == spec
-
-
 def test_what_sets_none_of_them_is_as_it_was():
-    assert find_gated_fields(WorkloadSpec(), "0.1") == ()
     assert read(**IMAGE).container == ContainerSettings()
     assert needed_features(read(**IMAGE)) == ()
 
@@ -116,8 +104,7 @@ def test_a_user_is_said_by_name_or_number():
         spec = read(**task, **BY_NAME)
         assert spec.security_context.run_as_user_name == "postgres"
         assert write_spec(spec)["securityContext"]["runAsUser"] == "postgres"
-        assert complete_spec(spec, (), None, "0.2").spec == spec
-        assert NEWER_FIELDS in needed_features(spec)
+        assert complete_spec(spec, (), None, "0.15").spec == spec
         assert find_privileges(spec) == (() if task == IMAGE else ("spec.securityContext.runAsUser: postgres",))
     assert read(**IMAGE, securityContext={"runAsUser": 0}).security_context.run_as_user == 0
     for wrong, words in (("a b", "name or number"), ("1000", "without quotes"), (-1, "must be between 0 and")):

@@ -4,17 +4,13 @@ import dataclasses
 
 import pytest
 
-from cloudless import __version__
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.declaration import locate_fields
 from cloudless.core.manifest.fields.reader import replace_attributes
 from cloudless.core.manifest.fields.value_types import FLAG
 from cloudless.core.manifest.serialization import write_spec
-from cloudless.core.manifest.version_gates import find_gated_fields
 from cloudless.core.model import ContainerSettings
 from cloudless.core.scheduling.required_features import needed_features
-from cloudless.core.tasks.node_features import FIELD_FEATURES, FIELD_RELEASES
-from cloudless.core.versions import has_reached, level_of
 from tests.unit.core.manifest.samples import read
 
 FIELDS = list(locate_fields(SPEC))
@@ -36,27 +32,13 @@ def test_each_container_setting_is_declared():
     assert declared == {field.name for field in dataclasses.fields(ContainerSettings)} - {"unknown_fields"}
 
 
-def test_agents_report_the_feature_for_the_fields_of_this_release():
-    assert level_of(__version__) in FIELD_RELEASES, "add this release to FIELD_RELEASES"
-
-
-def test_each_gate_can_be_passed_by_this_release():
-    for located in FIELDS:
-        for gate in located.field.gates:
-            assert has_reached(level_of(__version__), gate.release), located.path
-            assert gate.feature is not None or gate.release in FIELD_RELEASES, located.path
-
-
 @pytest.mark.parametrize("field", CONTAINER_FLAGS, ids=lambda field: field.path)
-def test_a_container_flag_is_read_written_gated_and_rejected_for_processes(field):
+def test_a_container_flag_is_read_written_and_rejected_for_processes(field):
     plain, _ = read({"image": "i"})
     spec, problems = read({"image": "i", field.path: True})
     assert (spec, problems) == (replace_attributes(plain, {field.attribute: True}), [])
     assert write_spec(spec) == write_spec(plain) | {field.path: True}
-    assert find_gated_fields(spec, "0.1") == ((field.path, field.since),)
-    other_features = ("block-egress",) if field.path == "internalOnly" else ()
-    assert needed_features(spec) == (*other_features, f"fields-of-{field.since}")
-    assert needed_features(spec)[-1] in FIELD_FEATURES
+    assert needed_features(spec) == (("block-egress",) if field.path == "internalOnly" else ())
     _, problems = read({"command": ["a"], field.path: True})
     assert problems == [f"spec.{field.path}: only the docker executor supports this field"]
 

@@ -3,9 +3,7 @@
 import pytest
 
 from cloudless.core.manifest import same_task_template
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
-from cloudless.errors import InvalidSpec
 from tests.unit.core.manifest import samples
 
 
@@ -28,10 +26,8 @@ def test_the_default_is_neither_stored_nor_written():
     assert "drainTimeout" not in write_spec(read())
 
 
-def test_another_value_needs_feature_level_0_5():
-    assert complete_spec(read(drainTimeout="1m"), (), None, "0.5").spec.service.drain_timeout_s == 60
-    with pytest.raises(InvalidSpec, match=r"drainTimeout: this field requires feature level 0.5"):
-        complete_spec(read(drainTimeout="1m"), (), None, "0.4")
+def test_another_value_is_stored():
+    assert read(drainTimeout="1m").service.drain_timeout_s == 60
 
 
 def test_a_value_above_one_hour_is_rejected():

@@ -2,10 +2,8 @@
 
 import pytest
 
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import Volume
-from cloudless.errors import InvalidSpec
 from tests.harness.builders import build_spec
 from tests.unit.core.manifest.samples import read
 
@@ -94,10 +92,3 @@ def test_a_manifest_without_stop_after_gets_a_warning_about_unreachable_nodes():
     (warning,) = find_warnings(build_spec(volumes=(DATA,)))
     assert "cloudless volume release" in warning
     assert not find_warnings(build_spec(volumes=(DATA,), stop_after_s=30.0))
-
-
-def test_no_coordinator_of_before_is_left_with_such_a_volume():
-    spec = build_spec(volumes=(DATA,))
-    with pytest.raises(InvalidSpec, match=r"networkDrive: this field requires feature level 0\.3"):
-        complete_spec(spec, (), None, "0.2")
-    assert complete_spec(spec, (), None, "0.3").spec.volumes == (DATA,)

@@ -5,11 +5,9 @@ import pytest
 from cloudless.adapters.yaml_documents import dump_yaml, load_documents
 from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.manifest import same_task_template
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.scheduling.required_features import needed_features
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RUN_AS_USER
-from cloudless.errors import InvalidSpec
+from cloudless.core.tasks.node_features import RUN_AS_USER
 from tests.unit.core.manifest import samples
 
 CONTAINER, PROCESS = "image: db", "command: [run]"
@@ -56,13 +54,6 @@ def test_permissions_survive_writing_and_reading_the_manifest(fields):
     spec, _ = read(fields)
     assert samples.read(load_documents(dump_yaml(write_spec(spec)))[0]) == (spec, [])
     assert not same_task_template(spec, read("file: key")[0])
-
-
-def test_permissions_need_feature_level_0_4_and_a_new_agent():
-    spec, _ = read("mode: 0400")
-    assert FIELDS_OF_0_4 in needed_features(spec)
-    with pytest.raises(InvalidSpec, match=r"secrets\[0\].mode: this field requires feature level 0.4"):
-        complete_spec(spec, (), None, "0.3")
 
 
 def test_another_owner_is_a_privilege_and_needs_a_root_agent_only_for_a_process():

@@ -12,7 +12,7 @@ from cloudless.core.manifest import parse_manifest, to_manifest
 from cloudless.core.model import WorkloadRecord
 from cloudless.errors import InvalidSpec
 from tests.architecture.tree import ROOT
-from tests.unit.core.manifest.comparison.cases import (
+from tests.unit.core.manifest.generated_cases import (
     VALUES,
     change,
     generate_cases,

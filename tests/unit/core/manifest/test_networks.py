@@ -26,7 +26,7 @@ def test_invalid_network_settings_are_rejected(fields, problem):
     assert problem in str(problems)
 
 
-def test_an_internal_container_needs_a_current_agent_with_nftables_rules():
+def test_an_internal_container_needs_an_agent_with_nftables_rules():
     spec, problems = read(MEMBER | {"internalOnly": True})
     assert not problems
-    assert {"block-egress", "fields-of-0.7"} <= set(needed_features(spec))
+    assert needed_features(spec) == ("block-egress",)

@@ -3,7 +3,6 @@
 import pytest
 
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, restore_redacted_values
-from cloudless.core.manifest.version_gates import find_gated_fields
 from cloudless.core.model import RestartCondition
 from tests.unit.core.manifest.samples import read
 
@@ -15,11 +14,6 @@ HOOK = {"preDeploy": [{"args": ["migrate"]}]}
 def test_a_scheduled_workload_is_not_restarted_by_default():
     spec, problems = read({"command": ["a"], **DAILY})
     assert (problems, spec.restart_policy.condition) == ([], RestartCondition.NEVER)
-
-
-@pytest.mark.parametrize("fields", [DAILY, HOOK])
-def test_the_fields_require_the_feature_level(fields):
-    assert find_gated_fields(read({"command": ["a"], **fields})[0], "0.8") == ((*fields, "0.9"),)
 
 
 @pytest.mark.parametrize(

@@ -95,7 +95,6 @@ def test_files_have_the_paths_that_their_executor_can_give_them(files, image, fi
         written = write_spec(spec)
         assert read(written.pop("secrets", []), **written).files == spec.files
         assert "files" in needed_features(spec)
-        assert ("configs" in needed_features(spec)) == any("config" in file for file in files)
         return
     with pytest.raises(InvalidSpec) as refused:
         read_them()

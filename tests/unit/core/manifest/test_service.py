@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.core.manifest import diff_fields, redact_record, restore_redacted_values, same_task_template
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.model import RouteTls, ServicePort, WorkloadRecord
 from cloudless.core.network.external_access.endpoint_reservations import Field, list_claims
@@ -125,9 +124,6 @@ def test_none_of_it_replaces_a_task_and_all_of_it_waits_for_the_feature_level():
     after = valid(ports=[WEB["ports"][0] | {"port": 1, "publish": 2}], aliases=["www"], ingress=["a.test"])
     assert same_task_template(valid(), after)
     assert diff_fields(valid(), after) == ("aliases", "ingress", "ports[].port", "ports[].publish")
-    with pytest.raises(InvalidSpec) as refused:
-        complete_spec(after, (), None, "0.2")
-    assert [one.field for one in refused.value.problems] == ["spec.ports[].publish", "spec.aliases", "spec.ingress"]
 
 
 def test_credentials_in_headers_are_hidden_and_come_back_to_their_own_routes():

@@ -2,12 +2,10 @@
 
 import pytest
 
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.manifest.warnings import find_warnings
 from cloudless.core.model import StartAfter, StartCondition
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.errors import InvalidSpec
 from tests.unit.core.manifest.samples import read
 
 
@@ -38,15 +36,3 @@ def test_a_change_replaces_no_task():
     before, after = (read({"command": ["run"], "after": after})[0] for after in ([], ["db"]))
     assert same_task_template(before, after)
     assert not find_warnings(after, ("after",), before.volumes)
-
-
-def test_it_is_stored_when_every_coordinator_knows_it():
-    spec = read({"command": ["run"], "after": ["db"]})[0]
-    for level in ("0.1", "0.2"):
-        with pytest.raises(
-            InvalidSpec,
-            match=r"spec.after: this field requires feature level 0.3; run `cloudless cluster upgrade --finish` "
-            r"to finish the upgrade",
-        ):
-            complete_spec(spec, (), None, level)
-    assert complete_spec(spec, (), None, "0.3").spec.after

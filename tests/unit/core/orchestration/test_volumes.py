@@ -209,9 +209,3 @@ def test_a_restored_record_does_not_bring_old_data_back_where_there_are_newer_on
     stage.change("v2")
     assert "adopt web.data.0 --id new" in text_of(stage.go_on())
     assert stage.only().id == old.id
-
-
-def test_agents_of_before_get_no_such_task() -> None:
-    stage = DataStage.holding(nodes=0)
-    stage.cluster.add_node("old", capabilities=("mounts",))
-    assert "1 cannot store persistent volumes" in text_of(stage.plan())

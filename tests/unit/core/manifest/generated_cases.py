@@ -1,7 +1,6 @@
-"""Generate valid and invalid manifests that cover every field of release 0.4.
+"""Generate valid and invalid manifests from the specs in `generated_cases.yaml`.
 
-`specs-0.4.yaml` sets each field at least once. The cases are derived from that file and not from the declarations, so
-a mistake in a declaration cannot hide itself.
+The cases are not derived from the declarations, so a mistake in a declaration cannot hide itself.
 """
 
 import copy
@@ -27,7 +26,7 @@ _DELETE = object()
 
 
 def list_base_documents():
-    specs = yaml.safe_load(Path(__file__).with_name("specs-0.4.yaml").read_text(encoding="utf-8"))
+    specs = yaml.safe_load(Path(__file__).with_name("generated_cases.yaml").read_text(encoding="utf-8"))
     documents = [
         {"apiVersion": "cloudless/v1", "kind": "Workload", "metadata": {"name": "web"}, "spec": spec} for spec in specs
     ]

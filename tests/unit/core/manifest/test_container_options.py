@@ -1,4 +1,4 @@
-"""The fields that Compose files need: how they are read, refused and kept from older releases; their privileges."""
+"""The fields that Compose files need: how they are read and rejected, and their privileges."""
 
 from dataclasses import replace
 
@@ -6,13 +6,9 @@ import pytest
 
 from cloudless.core.identity.privileges import find_privileges
 from cloudless.core.manifest import diff_fields, same_task_template
-from cloudless.core.manifest.defaults import complete_spec
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.manifest.warnings import find_warnings
-from cloudless.core.scheduling.required_features import needed_features
-from cloudless.core.tasks.node_features import FIELDS_OF_0_3
 from cloudless.core.tasks.task_template import with_template
-from cloudless.errors import InvalidSpec
 from tests.unit.core.manifest import samples
 
 
@@ -65,31 +61,16 @@ ALL = {
 
 
 @pytest.mark.parametrize("path", ALL)
-def test_a_field_is_written_back_compared_and_waits_for_its_feature_level(path):
+def test_a_field_is_written_back_and_compared(path):
     spec = read(**ALL[path])
     assert read(**write_spec(spec)) == spec
     assert diff_fields(read(), spec)
-    with pytest.raises(InvalidSpec) as refused:
-        complete_spec(spec, (), None, "0.2")
-    assert f"spec.{path}" in [problem.field for problem in refused.value.problems]
-    assert complete_spec(spec, (), None, "0.3").spec == spec
-
-
-@pytest.mark.parametrize("path", OF_TASKS)
-def test_a_field_keeps_the_task_off_older_agents(path):
-    assert FIELDS_OF_0_3 in needed_features(read(**OF_TASKS[path]))
 
 
 @pytest.mark.parametrize("path", OF_CONTAINERS)
 def test_a_process_is_refused_what_only_containers_have(path):
     _, problems = samples.read({"command": ["run"], **OF_CONTAINERS[path]})
     assert f"spec.{path}: only the docker executor supports this field" in problems
-
-
-def test_what_0_2_could_run_needs_nothing_new():
-    spec = read(command=[""], args=["run"], stopSignal=2)
-    assert FIELDS_OF_0_3 not in needed_features(spec)
-    assert complete_spec(spec, (), None, "0.2").spec == spec
 
 
 def test_what_is_pinned_is_compared_and_not_written():
