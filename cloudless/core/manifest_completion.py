@@ -18,7 +18,7 @@ from cloudless.core.manifest import (
     restore_annotations,
     restore_redacted_values,
 )
-from cloudless.core.manifest.defaults import complete_spec
+from cloudless.core.manifest.defaults import CompletedSpec, complete_spec
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
 from cloudless.core.manifest.schedule_zones import complete_time_zone
 from cloudless.core.previews.confinement import confine_spec
@@ -45,7 +45,7 @@ def complete_manifest(
     manifest: WorkloadManifest,
     errors: ValidationErrors,
     *,
-    new_defaults: bool,
+    keeps_defaults: bool = False,
     redacts: bool = False,
     origin: ApplyOrigin = ApplyOrigin.OTHER,
 ) -> CompletedManifest:
@@ -53,6 +53,8 @@ def complete_manifest(
 
     A step that fails adds its error to `errors` and is skipped, so that later steps can find more problems. The result
     must then not be stored. Raises Conflict if the stored workload is unreadable.
+
+    With `keeps_defaults`, the manifest only stops or starts the stored workload, whose ports and GPUs do not change.
 
     If `redacts` is true, passwords are removed from both the workload and the manifest. A plan then looks the same
     whether or not the caller guessed a password correctly.
@@ -72,16 +74,18 @@ def complete_manifest(
         # Discard the restored values: in a new context, such as a different command, redaction might miss them.
         existing = replace(existing, record=redact_record(existing.record)) if existing else None
         before = existing.record if existing else None
-        spec = redact_spec(resolve_unquoted_env(replace(manifest.spec, schedule=spec.schedule), before, level))
+        spec = redact_spec(resolve_unquoted_env(replace(manifest.spec, schedule=spec.schedule)))
         annotations = redact_values(manifest.annotations)
     else:
-        spec = resolve_unquoted_env(spec, before, level)
+        spec = resolve_unquoted_env(spec)
     try:
-        completed = complete_spec(spec, manifest.left_open, before, level, renew=new_defaults)
+        completed = complete_spec(spec, manifest.left_open, before, level)
     except InvalidSpec as error:
         errors.add(error, workload)
         # The privilege check needs the defaults. Without them, it would report that the tasks run as root.
-        completed = complete_spec(spec, manifest.left_open, before, _ANY_LEVEL, renew=new_defaults)
+        completed = complete_spec(spec, manifest.left_open, before, _ANY_LEVEL)
+    if keeps_defaults and before is not None:
+        completed = CompletedSpec(replace(completed.spec, gives_gpus=before.spec.gives_gpus), before.defaults_level)
     spec = confine_spec(view, manifest.namespace, completed.spec)
     with errors.collect(workload, "spec"):
         spec = pin_newest(view, manifest.namespace, spec)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 _SHOWS_ALL = "cloudless.help_all"
-_EXPERT_FLAGS = frozenset({"--if-revision", "--join-address", "--leaf-lifetime", "--new-defaults", "--request-id"})
+_EXPERT_FLAGS = frozenset({"--if-revision", "--join-address", "--leaf-lifetime", "--request-id"})
 """Flags that are expert options in every command that declares them."""
 
 

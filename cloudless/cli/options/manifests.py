@@ -67,12 +67,3 @@ def check_manifest_names(names: tuple[str, ...]) -> None:
             )
     if names.count(STDIN) > 1:
         raise click.UsageError("standard input can only be read once; specify - only once")
-
-
-new_defaults_option = click.option(
-    "--new-defaults",
-    is_flag=True,
-    help="Apply the latest default values to fields that the manifest omits. Otherwise, an existing workload "
-    "keeps its original defaults. With the latest defaults, unpublished ports are not reachable from "
-    "outside the cluster.",
-)

@@ -33,16 +33,14 @@ HIDDEN_VALUES_WARNING = (
 class ManifestChange:
     """A manifest with the existing workload of the same name and the change that applying the manifest would make.
 
-    `action` is the word that is displayed for the change. `kept_defaults` lists the fields that still use an older
-    default, as (path, value, current default). For a viewer, both the manifest and the stored workload are redacted,
-    and `has_hidden_values` is true if the redaction hid any value.
+    `action` is the word that is displayed for the change. For a viewer, both the manifest and the stored workload are
+    redacted, and `has_hidden_values` is true if the redaction hid any value.
     """
 
     manifest: WorkloadManifest
     existing: Workload | None
     change: SpecChange
     action: str
-    kept_defaults: tuple[tuple[str, str, str], ...] = ()
     has_hidden_values: bool = False
 
 
@@ -71,7 +69,6 @@ def plan_manifests(
             overwritten_edits=list_overwritten_edits(
                 view, item.existing.record if item.existing else None, item.change.record
             ),
-            kept_defaults=_to_fields(item.kept_defaults),
             warnings=(*writers.get((item.manifest.namespace, item.manifest.name), ()), *_find_warnings(view, item)),
         )
         for item, actions, interruption in zip(changes, predictions, _predict_interruptions(view, changes), strict=True)
@@ -144,7 +141,7 @@ def _diff(item: ManifestChange) -> tuple[tuple[str, str, str], ...]:
     """Return the fields that the manifest changes, as (path, old value, new value)."""
     before, after = item.existing.record if item.existing else None, item.change.record
     default_changes = diff_defaults(after.spec, before.defaults_level, after.defaults_level) if before else ()
-    return diff_values(before.spec if before else None, after.spec, after.defaults_level) + default_changes
+    return diff_values(before.spec if before else None, after.spec) + default_changes
 
 
 def _to_fields(differing: Iterable[tuple[str, str, str]]) -> list[pb.PlannedField]:

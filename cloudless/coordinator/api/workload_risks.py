@@ -5,20 +5,21 @@ An apply, an edit, a restart and an image update fail with any risk whose kind t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheck
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import deadline_s
-from cloudless.coordinator.identity.caller import current_actor
+from cloudless.coordinator.identity.caller import current_actor, is_viewer
 from cloudless.coordinator.workers.manifest_cache import read_once
 from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.safeguards.exposure import ExposureChange, find_exposure_risks
+from cloudless.core.compose.safeguards.older_defaults import find_closed_ports, find_converted_variables
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind, build_risk_error
 from cloudless.core.compose.safeguards.service_history import find_previous_version
-from cloudless.core.manifest import WorkloadManifest
+from cloudless.core.manifest import WorkloadManifest, redact_record
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.registry_images.selection import ApplyOrigin, is_in_project, pin_manifest, pin_pushed_images
 from cloudless.core.state import View
@@ -54,7 +55,9 @@ class RiskCheck:
         if set(RiskKind).issubset(accepted):
             return []
         view = self._context.access.view
-        return await self._check([_pin_images(view, manifest, origin) for manifest in manifests], accepted, timeout_s)
+        risks = await self._check([_pin_images(view, manifest, origin) for manifest in manifests], accepted, timeout_s)
+        of_defaults = (risk for manifest in manifests for risk in _find_risks_of_defaults(view, manifest))
+        return risks + [risk for risk in of_defaults if risk.kind not in accepted]
 
     async def check_records(
         self,
@@ -104,6 +107,15 @@ def _to_manifest(record: WorkloadRecord) -> WorkloadManifest:
         annotations=record.annotations,
         spec=record.spec,
     )
+
+
+def _find_risks_of_defaults(view: View, manifest: WorkloadManifest) -> Iterator[Risk]:
+    stored = view.workloads.get((manifest.namespace, manifest.name))
+    if stored is None:
+        return
+    yield from find_closed_ports(stored.record, manifest.spec)
+    # A viewer must not be able to test a guess of a hidden value.
+    yield from find_converted_variables(redact_record(stored.record) if is_viewer() else stored.record, manifest.spec)
 
 
 def _find_exposure(view: View, manifest: WorkloadManifest) -> list[Risk]:

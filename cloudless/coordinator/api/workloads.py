@@ -49,12 +49,11 @@ from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
 from cloudless.core.compose.hand_back.record import require_not_handed_back
-from cloudless.core.compose.safeguards.risk import Risk
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import (
     WorkloadManifest,
     diff_fields,
-    diff_values,
     env_order,
     redact_record,
     require_dns_name,
@@ -66,7 +65,7 @@ from cloudless.core.manifest_completion import CompletedManifest, complete_manif
 from cloudless.core.model import WorkloadMode, WorkloadRecord
 from cloudless.core.monitoring.problems.problem_list import select_for_workload
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.network.external_access.change_warnings import diff_defaults, list_interruption_warnings
+from cloudless.core.network.external_access.change_warnings import list_interruption_warnings
 from cloudless.core.network.external_access.endpoint_reservations import guard_claims
 from cloudless.core.orchestration import SpecChange, change_spec, count_planned, explain_workload
 from cloudless.core.orchestration.etcd_nospace_cleanup import force_delete_workload
@@ -80,7 +79,7 @@ from cloudless.core.secrets.version_resolution import require_project_pages
 from cloudless.core.standbys.declared_protection import require_declared_pools
 from cloudless.core.state import View, Workload
 from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.state.releases import is_compose_service, stores_releases
+from cloudless.core.state.releases import is_compose_service
 from cloudless.core.validation_errors import ValidationErrors
 from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volumes
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
@@ -193,9 +192,7 @@ class WorkloadHandlers:
         header = self._access.header()
 
         def plan(view: View) -> pb.PlanWorkloadResponse:
-            planned = self.dry_run(
-                view, manifests, request.new_defaults, _get_origin(request), skip_waits=request.skip_waits
-            )
+            planned = self.dry_run(view, manifests, _get_origin(request), skip_waits=request.skip_waits)
             return pb.PlanWorkloadResponse(header=header, workloads=planned)
 
         tasks = sum(count_planned(view, manifest.namespace, manifest.name, manifest.spec) for manifest in manifests)
@@ -206,16 +203,12 @@ class WorkloadHandlers:
         self,
         view: View,
         manifests: Manifests,
-        new_defaults: bool = False,
         origin: ApplyOrigin = ApplyOrigin.OTHER,
         *,
         skip_waits: bool = False,
     ) -> list[pb.PlannedWorkload]:
-        validated, _ = self._validate(view, manifests, new_defaults, redacts=is_viewer(), origin=origin)
-        items = [
-            _to_manifest_change(view, submitted, item, origin)
-            for submitted, item in zip(manifests, validated, strict=True)
-        ]
+        validated, _ = self._validate(view, manifests, redacts=is_viewer(), origin=origin)
+        items = [_to_manifest_change(view, item) for item in validated]
         return plan_manifests(view, items, self._access.clock.wall_ms(), skip_waits=skip_waits)
 
     async def _parse_manifests(self, request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Manifests:
@@ -265,20 +258,17 @@ class WorkloadHandlers:
         return pb.ApplyWorkloadResponse(header=self._access.header(revision), **{**answer, "results": results})
 
     async def _find_risks(self, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> list[Risk]:
-        is_project = all(PROJECT_LABEL in manifest.labels for manifest in manifests)
-        has_compose_fields = request.HasField("compose") or request.HasField("images") or request.HasField("source")
-        is_compose_command = is_project and has_compose_fields
-        if self._risks is None or request.dry_run or is_compose_command:
+        if self._risks is None or request.dry_run or _is_compose_command(manifests, request):
             return []
-        return await self._risks.check_manifests(manifests, _get_origin(request), request.accepted_risks)
+        accepted = [*request.accepted_risks, *([RiskKind.CLOSED_PORT] if request.new_defaults else [])]
+        return await self._risks.check_manifests(manifests, _get_origin(request), accepted)
 
     def _add_warnings_and_exposure(
         self, results: list[pb.ApplyResult], manifests: Manifests, changes: _Changes, dry_run: bool
     ) -> None:
         """Add warnings and network exposure details to the response of an `apply` request.
 
-        They are not stored with the response, because an older coordinator could not replay a response that contains
-        them.
+        They describe the current state, so they are not stored with the response.
         """
         view = self._access.view
         exposures = self._create_exposure_builder(view)
@@ -287,7 +277,7 @@ class WorkloadHandlers:
         for result, manifest, ref in zip(results, manifests, applied, strict=True):
             current = view.workloads[ref].record if ref in view.workloads else None
             before, after = changes.get(ref, (current, current))
-            if dry_run and stores_releases(view):
+            if dry_run:
                 result.starts_rollout = bool(before and after and before.rollout_generation != after.rollout_generation)
             result.warnings.extend(writers.get(ref, ()))
             completed_spec = after.spec if after else manifest.spec
@@ -314,7 +304,11 @@ class WorkloadHandlers:
         view, pulls = select_pulls(view, manifests, request.images.pulled, self._access.clock.wall_ms())
         is_up = request.HasField("compose")
         origin = ApplyOrigin.UP if is_up else _get_origin(request)
-        validated, guard = self._validate(view, manifests, request.new_defaults, request.options, origin=origin)
+        # Among the Compose commands, only `stop` and `start` send a revision. They apply the stored manifest.
+        keeps_defaults = _is_compose_command(manifests, request) and request.options.if_revision > 0
+        validated, guard = self._validate(
+            view, manifests, request.options, keeps_defaults=keeps_defaults, origin=origin
+        )
         for manifest in () if request.dry_run else manifests:
             require_project_pages(view, manifest.namespace, manifest.spec)
             is_image_pull = ONE_OFF_ANNOTATION in manifest.annotations and not manifest.spec.volumes
@@ -337,7 +331,7 @@ class WorkloadHandlers:
             check_preconditions(view, namespace, request)
             for switch in plan_data_switches(view, namespace, updates, request, self._access.clock.wall_ms()):
                 change = merge_changes(change, switch)
-        if projects and stores_releases(view) and not request.dry_run:
+        if projects and not request.dry_run:
             applied = {manifest.name for manifest in manifests}
             change, release = add_releases(
                 self._access,
@@ -363,9 +357,9 @@ class WorkloadHandlers:
         self,
         view: View,
         manifests: Manifests,
-        new_defaults: bool,
         options: WriteOptions | None = None,
         *,
+        keeps_defaults: bool = False,
         redacts: bool = False,
         origin: ApplyOrigin = ApplyOrigin.OTHER,
     ) -> tuple[list[_ValidatedManifest], Change]:
@@ -379,7 +373,7 @@ class WorkloadHandlers:
             workload = f"{submitted.namespace}/{submitted.name}"
             with errors.collect(workload, "metadata.name"):
                 completed = complete_manifest(
-                    view, submitted, errors, new_defaults=new_defaults, redacts=redacts, origin=origin
+                    view, submitted, errors, keeps_defaults=keeps_defaults, redacts=redacts, origin=origin
                 )
                 existing = completed.existing
                 if options is not None:
@@ -414,7 +408,6 @@ class WorkloadHandlers:
                 f"workload {manifest.name} is being deleted",
                 hint="wait for the deletion to finish, and then deploy again",
             )
-        level = feature_level_of(view)
         if before is None:
             record = WorkloadRecord(
                 namespace=manifest.namespace,
@@ -425,8 +418,8 @@ class WorkloadHandlers:
                 annotations=dict(manifest.annotations),
                 created_at_ms=now_ms,
                 updated_at_ms=now_ms,
-                created_level=recorded_level(level),
-                env_names=env_order(manifest.spec.env, level),
+                created_level=recorded_level(feature_level_of(view)),
+                env_names=env_order(manifest.spec.env),
                 defaults_level=defaults_level,
             )
             return SpecChange(record), _apply_result(record, "created", 0, ())
@@ -443,7 +436,7 @@ class WorkloadHandlers:
             changed.record,
             labels=labels,
             annotations=annotations,
-            env_names=env_order(manifest.spec.env, level),
+            env_names=env_order(manifest.spec.env),
             updated_at_ms=now_ms,
             defaults_level=defaults_level,
         )
@@ -519,7 +512,7 @@ class WorkloadHandlers:
             subject = f"workload/{record.namespace}/{record.name}"
             change = build_lifecycle_write(view, existing, record, message)
             deletes_only = force_delete_workload(view, existing) if record.deleted_at_ms else None
-            if record.deleted_at_ms and is_compose_service(record) and stores_releases(view):
+            if record.deleted_at_ms and is_compose_service(record):
                 change = add_adoption(self._access, view, change, record.namespace)
             return WriteDecision(with_puts(change, self._access.event(event_kind, subject, message)), {}, deletes_only)
 
@@ -535,6 +528,11 @@ def _get_origin(request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Ap
     return ApplyOrigin.CONSOLE_EDIT if request.record_edits else ApplyOrigin.OTHER
 
 
+def _is_compose_command(manifests: Manifests, request: pb.ApplyWorkloadRequest) -> bool:
+    is_project = all(PROJECT_LABEL in manifest.labels for manifest in manifests)
+    return is_project and (request.HasField("compose") or request.HasField("images") or request.HasField("source"))
+
+
 def _check_planned_revisions(view: View, manifests: Manifests, request: pb.ApplyWorkloadRequest) -> None:
     for manifest in manifests if request.planned_revisions else ():
         name, existing = (
@@ -545,20 +543,13 @@ def _check_planned_revisions(view: View, manifests: Manifests, request: pb.Apply
             raise Conflict(f"workload {name} has changed since the plan was made", hint="review the new plan")
 
 
-def _to_manifest_change(
-    view: View, submitted: WorkloadManifest, validated: _ValidatedManifest, origin: ApplyOrigin
-) -> ManifestChange:
-    """Prepare a validated manifest for a plan, which also lists the fields that keep an older default."""
-    (existing, manifest, level), changed, result = validated
+def _to_manifest_change(view: View, validated: _ValidatedManifest) -> ManifestChange:
+    (existing, manifest, _), changed, result = validated
     if changed is None:
         assert existing is not None, "an unchanged manifest must have an existing workload"
         changed = SpecChange(existing.record)
-    renewed = complete_manifest(
-        view, submitted, ValidationErrors(), new_defaults=True, redacts=is_viewer(), origin=origin
-    ).manifest
-    kept = diff_values(manifest.spec, renewed.spec) + diff_defaults(manifest.spec, level, feature_level_of(view))
-    is_redacted = existing != view.workloads.get((submitted.namespace, submitted.name))
-    return ManifestChange(manifest, existing, changed, result["action"], kept, is_redacted)
+    is_redacted = existing != view.workloads.get((manifest.namespace, manifest.name))
+    return ManifestChange(manifest, existing, changed, result["action"], is_redacted)
 
 
 def render_manifest(record: WorkloadRecord) -> str:

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.manifest.declarations import METADATA, SPEC
 from cloudless.core.manifest.declarations.network import SERVICE_PORT_FIELDS
 from cloudless.core.manifest.defaults import fill_defaults
@@ -79,9 +78,9 @@ def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "
     """Compare two workload specs and return the path, old value and new value of each changed field. All three are
     strings.
 
-    If `before` is None, `after` is compared with the defaults of `level`.
+    If `before` is None, `after` is compared with the defaults.
     """
-    baseline = before or _default_of(after, level)
+    baseline = before or _default_of(after)
     table = (
         _select_changed(baseline, after) + _SERVICE_PORT_FIELDS + (_select_not_written(before, after) if before else ())
     )
@@ -111,20 +110,20 @@ def _as_text(value: object) -> str:
 def to_manifest(record: WorkloadRecord) -> dict[str, Any]:
     """Convert a workload record to a manifest dictionary with camelCase keys."""
     metadata = write_record(METADATA, record)
-    spec = write_spec(record.spec, record.defaults_level)
+    spec = write_spec(record.spec)
     if record.env_names:
         env = record.spec.env
         spec["env"] = {name: env[name] for name in dict.fromkeys((*record.env_names, *spec["env"])) if name in env}
     return {"apiVersion": "cloudless.io/v1", "kind": "Workload", "metadata": metadata, "spec": spec}
 
 
-def write_spec(spec: WorkloadSpec, level: str = "", only: tuple[str, ...] = ("",)) -> dict[str, Any]:
+def write_spec(spec: WorkloadSpec, only: tuple[str, ...] = ("",)) -> dict[str, Any]:
     """Convert a workload spec to the `spec` section of a manifest.
 
-    The result contains the commonly used fields and all fields that differ from the defaults of `level`. Only paths
-    that start with a prefix in `only` are included.
+    The result contains the commonly used fields and all fields that differ from their defaults. Only paths that
+    start with a prefix in `only` are included.
     """
-    return write_fields(_select_fields(only), spec, _default_of(spec, level))
+    return write_fields(_select_fields(only), spec, _default_of(spec))
 
 
 @functools.cache
@@ -134,11 +133,11 @@ def _select_fields(only: tuple[str, ...]) -> tuple[Field, ...]:
 
 def default_values() -> dict[str, object]:
     """Return the default value of each manifest field, keyed by path."""
-    newest = fill_defaults(DEFAULT_SPEC, feature_gates.MANIFEST_DEFAULTS)
+    newest = fill_defaults(DEFAULT_SPEC)
     return {field.path: write(newest) for field, write in _WRITTEN.items()}
 
 
-def _default_of(spec: WorkloadSpec, level: str) -> WorkloadSpec:
+def _default_of(spec: WorkloadSpec) -> WorkloadSpec:
     """Return the baseline spec with which `spec` is compared to find the fields that have their default values. Fields
     that equal their default are omitted from the manifest.
 
@@ -146,10 +145,10 @@ def _default_of(spec: WorkloadSpec, level: str) -> WorkloadSpec:
     """
     security = spec.security_context
     has_own_user = spec.executor is ExecutorKind.PROCESS and not security.names_user and security.run_as_non_root
-    return _build_default(bool(has_own_user), spec.mode, level)
+    return _build_default(bool(has_own_user), spec.mode)
 
 
-@functools.lru_cache(maxsize=64)
-def _build_default(own_user: bool, mode: WorkloadMode, level: str) -> WorkloadSpec:
+@functools.cache
+def _build_default(own_user: bool, mode: WorkloadMode) -> WorkloadSpec:
     default = replace(_COMPLETE if own_user else DEFAULT_SPEC, mode=mode)
-    return replace(fill_defaults(default, level), mode=DEFAULT_SPEC.mode)
+    return replace(fill_defaults(default), mode=DEFAULT_SPEC.mode)

@@ -180,9 +180,8 @@ class WorkloadRecord(Record):
     - `history` lists the generations whose templates are retained in `RevisionRecord`s, oldest first.
     - `traceparent` is the W3C trace context of the user's last change, or "" if the change was not traced. It does not
       affect any decision.
-    - `created_level` is the cluster's feature level when the workload was created, where "" means 0.1. The workload
-      keeps the permissions of that level.
-    - `defaults_level` is the feature level whose defaults apply to the fields that the manifest omits.
+    - `created_level` is the cluster's feature level when the workload was created, where "" means 0.1.
+    - `defaults_level` is the feature level whose defaults the workload has, where "" means 0.1.
     - `env_names` lists the environment variables in manifest order. If it is empty, the order is alphabetical.
     - `resumed_generation` is the task generation whose containers keep the files of the containers that they replace.
     - `failed_pre_deploy_run` is the number of the pre-deploy run whose failure led to a rollback. The next deployment
@@ -211,3 +210,8 @@ class WorkloadRecord(Record):
     defaults_level: str = ""
     resumed_generation: int = 0
     failed_pre_deploy_run: int = 0
+
+    @property
+    def has_open_ports(self) -> bool:
+        """Whether the defaults leave all ports open to everyone, and tasks use the name server of their host."""
+        return self.defaults_level in ("", "0.1", "0.2")

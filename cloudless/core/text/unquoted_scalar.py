@@ -8,7 +8,7 @@ from __future__ import annotations
 class UnquotedScalar(str):
     """An unquoted YAML value, exactly as it was written.
 
-    `converted` is the string that version 0.1 produced for the value, such as `18`, `1.1` or `false`.
+    `converted` is the string that a workload from version 0.1 stores for it, such as `18`, `1.1` or `false`.
     """
 
     __slots__ = ("converted",)

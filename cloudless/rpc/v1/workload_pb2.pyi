@@ -275,9 +275,7 @@ class ApplyWorkloadRequest(_message.Message):
     dry_run: _builtins.bool
     """Validate the manifest and report the changes without applying them."""
     new_defaults: _builtins.bool
-    """Use the current defaults for fields that the manifest omits, instead of the defaults that the workload was created
-    with.
-    """
+    """Deprecated, because every apply uses the current defaults. It only accepts the risk `closed-port`."""
     record_edits: _builtins.bool
     """Record the changes to Compose services as console edits. See `PlannedWorkload.overwritten_edits`."""
     if_newest_release: _builtins.int
@@ -1208,7 +1206,7 @@ class PlanWorkloadRequest(_message.Message):
     manifest: _builtins.str
     """See ApplyWorkloadRequest.manifest."""
     new_defaults: _builtins.bool
-    """See ApplyWorkloadRequest.new_defaults."""
+    """Deprecated and ignored."""
     record_edits: _builtins.bool
     """Plan an apply with `record_edits`, which does not deploy pulled images. Since 0.12."""
     skip_waits: _builtins.bool
@@ -1342,9 +1340,7 @@ class PlannedWorkload(_message.Message):
 
     @_builtins.property
     def kept_defaults(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedField]:
-        """The fields that the manifest omits, with their current values and the values that they would have with
-        `new_defaults`.
-        """
+        """Deprecated and always empty."""
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

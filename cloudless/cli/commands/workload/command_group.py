@@ -12,7 +12,7 @@ from cloudless.cli.lazy_commands import LazyGroup
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.logs import build_request, log_options, pop_time_range
-from cloudless.cli.options.manifests import manifest_options, new_defaults_option, read_manifest_arguments
+from cloudless.cli.options.manifests import manifest_options, read_manifest_arguments
 from cloudless.cli.options.name_completion import NODE, WORKLOAD
 from cloudless.cli.options.request_filters import pop_request_filters, request_options
 from cloudless.cli.options.risks import accept_option
@@ -67,7 +67,6 @@ def workload() -> None:
 @if_revision_option("workload")
 @request_id_option
 @wait_options(_WAIT_TIMEOUT_S)
-@new_defaults_option
 @accept_option
 def apply(
     manifests: Manifests,
@@ -76,7 +75,6 @@ def apply(
     request_id: str,
     wait: bool,
     wait_timeout: float,
-    new_defaults: bool,
     accept: tuple[str, ...],
 ) -> None:
     """Create or update workloads from one or more manifests.
@@ -103,7 +101,6 @@ def apply(
             options.namespace,
             options.namespace_source,
             dry_run=dry_run,
-            new_defaults=new_defaults,
             if_revision=if_revision,
             request_id=request_id,
             review=partial(review_risks, client, accept, dry_run=dry_run),

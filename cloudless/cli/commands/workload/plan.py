@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cloudless.cli.options.global_options import Command, current
-from cloudless.cli.options.manifests import manifest_options, new_defaults_option
+from cloudless.cli.options.manifests import manifest_options
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
@@ -24,8 +24,7 @@ _VALUE_LENGTH_MAX = 100
 
 @click.command("plan", cls=Command)
 @manifest_options
-@new_defaults_option
-def plan(manifests: Manifests, new_defaults: bool) -> None:
+def plan(manifests: Manifests) -> None:
     """Preview the effect of applying manifests.
 
     The output shows the changes, the nodes on which tasks would run, and which tasks would be pending and why. Nothing
@@ -42,7 +41,6 @@ def plan(manifests: Manifests, new_defaults: bool) -> None:
             manifests,
             options.namespace,
             options.namespace_source,
-            new_defaults=new_defaults,
             read=options.read(),
             review=partial(review_risks, client, (), dry_run=True),
         )
@@ -92,11 +90,6 @@ def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
                 yield f"  {path}: {_truncate(after)}"
             else:
                 yield f"  {path}: {' -> '.join(_shorten_pair(before, after))}"
-    for field in planned.kept_defaults:
-        yield (
-            f"  field `{field.path}` is not set in the manifest and keeps the old default {_truncate(field.before)}; "
-            f"use --new-defaults to change it to {_truncate(field.after)}"
-        )
     for edit in planned.overwritten_edits:
         author = f" by {edit.edited_by}" if edit.edited_by else ""
         yield f"  warning: {edit.field} was edited in the console{author}, and this edit would be overwritten"

@@ -24,7 +24,6 @@ def apply_workloads(
     namespace_source: NamespaceSource = NamespaceSource.OPTION,
     *,
     dry_run: bool = False,
-    new_defaults: bool = False,
     if_revision: int = 0,
     request_id: str = "",
     review: ReviewRisks | None = None,
@@ -37,7 +36,6 @@ def apply_workloads(
         options=WriteOptions(request_id=request_id, if_revision=if_revision),
         manifest=_prepare_text(client, manifests, namespace, namespace_source),
         dry_run=dry_run,
-        new_defaults=new_defaults,
     )
     reported = set() if dry_run else warn_before_apply(client, request)
     with manifests.map_errors_to_files():
@@ -56,13 +54,12 @@ def plan_workloads(
     namespace: str = "",
     namespace_source: NamespaceSource = NamespaceSource.OPTION,
     *,
-    new_defaults: bool = False,
     read: ReadOptions | None = None,
     review: ReviewRisks | None = None,
 ) -> list[PlannedWorkload]:
     """Return the changes that `apply_workloads` would make. Raises the same errors."""
     text = _prepare_text(client, manifests, namespace, namespace_source)
-    request = PlanWorkloadRequest(read=read, manifest=text, new_defaults=new_defaults)
+    request = PlanWorkloadRequest(read=read, manifest=text)
     with manifests.map_errors_to_files():
         planned = list(client.call(PLAN_WORKLOAD, request).workloads)
     if review is not None and any(workload.action != "unchanged" for workload in planned):

@@ -29,6 +29,8 @@ class RiskKind(StrEnum):
     DELETED_FILES = "deleted-files"
     PUBLIC_DATABASE = "public-database"
     ROUTE_BYPASS = "route-bypass"
+    CLOSED_PORT = "closed-port"
+    UNQUOTED_VALUE = "unquoted-value"
     CLONED_DATA = "cloned-data"
     PARTIAL_ROLLBACK = "partial-rollback"
 

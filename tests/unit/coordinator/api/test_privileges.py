@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cloudless.core.model import SecurityContext
-from cloudless.errors import Conflict, Denied, InvalidSpec
+from cloudless.errors import Denied, InvalidSpec
 from cloudless.rpc.v1 import cluster_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.builders import build_workload
@@ -14,13 +14,10 @@ from tests.unit.coordinator.api.privileges_fixtures import BOUND, CONTEXT, be, s
 
 
 @virtually
-async def test_a_new_workload_gets_users_of_its_own_from_the_level_on() -> None:
-    async with serving("0.1") as made:
-        assert (await made.apply()).run_as_non_root is None
-        assert made.record.created_level == ""
-    async with serving("0.2") as made:
+async def test_a_new_workload_gets_users_of_its_own() -> None:
+    async with serving("0.15") as made:
         assert (await made.apply()).run_as_non_root is True
-        assert made.record.created_level == "0.2"
+        assert made.record.created_level == "0.15"
         generation = made.record.generation
         await made.apply()
         assert made.record.generation == generation, "applied again it changes nothing"
@@ -28,14 +25,14 @@ async def test_a_new_workload_gets_users_of_its_own_from_the_level_on() -> None:
 
 @virtually
 async def test_a_workload_of_before_keeps_its_user_until_its_manifest_says_otherwise() -> None:
-    async with serving("0.2") as made:
+    async with serving("0.15") as made:
         await made.cluster.add_workload(build_workload())
         await made.cluster.replica.linearize(timeout_s=1)
-        be(BOUND)
         assert (await made.apply("v2")).run_as_non_root is None
         await made.workloads.ScaleWorkload(pb.ScaleWorkloadRequest(name="web", replicas=3), CONTEXT)
         await made.undo()
         assert made.record.spec.security_context == SecurityContext()
+        be(BOUND)
         assert (await made.apply("v3", {"runAsNonRoot": True})).run_as_non_root is True
         assert (await made.apply("v4")).run_as_non_root is True
         with pytest.raises(Denied, match="runAsNonRoot: false"):
@@ -43,31 +40,8 @@ async def test_a_workload_of_before_keeps_its_user_until_its_manifest_says_other
 
 
 @virtually
-async def test_a_plan_tells_which_defaults_of_before_stay_and_new_ones_are_taken_on_demand() -> None:
-    async def plan(new_defaults: bool) -> pb.PlannedWorkload:
-        request = pb.PlanWorkloadRequest(manifest=write("v1", None), new_defaults=new_defaults)
-        return (await made.workloads.PlanWorkload(request, CONTEXT)).workloads[0]
-
-    async with serving("0.1") as made:
-        await made.apply()
-        await made.level("0.2")
-        kept = {field.path: (field.before, field.after) for field in (await plan(False)).kept_defaults}
-        assert kept["placement.spreadTopology"] == ("none", "node")
-        assert kept["killMode"] == ("CONTROL_GROUP", "MIXED")
-        assert (await plan(False)).action == "unchanged"
-        renewed = await plan(True)
-        assert {field.path for field in renewed.fields} == kept.keys()
-        assert not renewed.kept_defaults
-        request = pb.ApplyWorkloadRequest(manifest=write("v1", None), new_defaults=True)
-        await made.workloads.ApplyWorkload(request, CONTEXT)
-        assert made.record.defaults_level == "0.2"
-        assert (await plan(False)).action == "unchanged"
-        assert not (await plan(False)).kept_defaults
-
-
-@virtually
 async def test_a_user_bound_to_a_namespace_cannot_get_root_until_an_admin_allows_it() -> None:
-    async with serving("0.2") as made:
+    async with serving("0.15") as made:
         await made.apply("v1", {"runAsUser": 0})
         await made.apply("v2")
         be(BOUND)
@@ -92,11 +66,8 @@ async def test_a_user_bound_to_a_namespace_cannot_get_root_until_an_admin_allows
 
 @virtually
 async def test_namespaces_are_those_that_something_names() -> None:
-    async with serving("0.1") as made:
-        with pytest.raises(Conflict, match=r"feature level 0\.2"):
-            await made.allow(True)
+    async with serving("0.15") as made:
         assert not (await made.allow(False)).revision, "that it is already"
-        await made.level("0.2")
         await made.apply()
         await made.namespaces.SetNamespace(cluster_pb2.SetNamespaceRequest(namespace="ops", privileged=True), CONTEXT)
         answer = await made.namespaces.ListNamespaces(cluster_pb2.ListNamespacesRequest(), CONTEXT)

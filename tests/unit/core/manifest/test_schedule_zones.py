@@ -72,7 +72,7 @@ def test_a_stored_schedule_shifts_only_in_a_deployment_whose_plan_shows_it(redac
     stage.cluster.commit([plan_due_runs(view, view.workloads["default", "web"], stage.now_ms)])
     assert read_history(view, stage.record).schedule == "0 9 * * * UTC"
 
-    spec = complete_manifest(view, manifest, ValidationErrors(), new_defaults=False, redacts=redacts).manifest.spec
+    spec = complete_manifest(view, manifest, ValidationErrors(), redacts=redacts).manifest.spec
     assert spec.schedule.time_zone == LOS_ANGELES
     (warning,) = find_spec_warnings(view, stage.record, spec, ["schedule.timeZone"])
     assert f"moves from UTC to {LOS_ANGELES}" in warning

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.core.manifest import diff_fields, diff_values, parse_manifest, same_task_template, to_manifest
+from cloudless.core.manifest.defaults import fill_defaults, find_omitted_defaults
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.model import (
     ExecutorKind,
@@ -91,9 +92,14 @@ def test_each_field_of_a_probe_is_written() -> None:
             assert diff_fields(before, replace(before, readiness_probe=changed)) == ("readinessProbe",), path
 
 
+def read_with_defaults(written: Any) -> tuple[WorkloadSpec, list[str]]:
+    spec, problems = read(written)
+    return fill_defaults(spec, find_omitted_defaults(written)), problems
+
+
 @pytest.mark.parametrize("spec", SAMPLES)
 def test_what_is_written_reads_back_the_same(spec: WorkloadSpec) -> None:
-    assert read(write_spec(spec)) == (spec, [])
+    assert read_with_defaults(write_spec(spec)) == (spec, [])
 
 
 @pytest.mark.parametrize("spec", SAMPLES)
@@ -107,11 +113,11 @@ def test_snake_case_says_the_same_as_camel_case(spec: WorkloadSpec) -> None:
 
     written = {**write_spec(spec), "env": {}}
     assert in_snake_case(written) != written
-    assert read(in_snake_case(written)) == (replace(spec, env={}), [])
+    assert read_with_defaults(in_snake_case(written)) == (replace(spec, env={}), [])
 
 
 def test_what_is_not_set_is_not_shown_beyond_the_usual_fields() -> None:
-    assert sorted(write_spec(PLAIN)) == sorted(
+    assert sorted(write_spec(fill_defaults(PLAIN))) == sorted(
         "executor command args env ports resources replicas placement restartPolicy rollout stopGrace lostAfter".split()
     )
     assert sorted(write_spec(PLAIN)["placement"]) == ["nodeSelector", "regions", "spreadTopology", "zones"]

@@ -1,4 +1,4 @@
-"""Variables reach the program as they were typed, and workloads of 0.1 keep theirs."""
+"""Variables reach the program as they were typed, and the values that 0.1 converted are detected."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.core.manifest import env_order, parse_manifests, resolve_unquoted_env, to_manifest
+from cloudless.core.manifest.unquoted_env_values import list_converted_variables
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 
 HEAD = "apiVersion: cloudless/v1\nkind: Workload\nmetadata: {name: a}\nspec:\n  command: [a]\n  env:\n"
@@ -39,16 +40,17 @@ def record(env: dict[str, str], created_level: str) -> WorkloadRecord:
 def test_a_value_is_what_was_typed(name: str) -> None:
     typed, converted = TYPED[name]
     spec = read({name: typed})
-    assert resolve_unquoted_env(spec, None, "0.2").env == {name: typed}
-    assert resolve_unquoted_env(spec, None, "0.1").env == {name: converted}
-    assert resolve_unquoted_env(spec, record({name: converted}, ""), "0.2").env == {name: converted}
-    assert resolve_unquoted_env(spec, record({name: converted}, "0.2"), "0.2").env == {name: typed}
-    assert resolve_unquoted_env(spec, record({name: "else"}, ""), "0.2").env == {name: typed}
+    assert resolve_unquoted_env(spec).env == {name: typed}
+    assert type(resolve_unquoted_env(spec).env[name]) is str
+    assert list_converted_variables(record({name: converted}, ""), spec) == ([name] if typed != converted else [])
+    assert list_converted_variables(record({name: converted}, ""), read({name: f'"{typed}"'})) == []
+    assert list_converted_variables(record({name: converted}, "0.2"), spec) == []
+    assert list_converted_variables(record({name: "else"}, ""), spec) == []
 
 
 def test_dates_and_long_numbers_are_texts_too() -> None:
     env = {"DAY": "2024-01-31", "ID": "1" * 70, "LIMIT": ".inf"}
-    assert resolve_unquoted_env(read(env), None, "0.1").env == env
+    assert resolve_unquoted_env(read(env)).env == env
 
 
 def test_json_says_the_same() -> None:
@@ -65,6 +67,6 @@ def test_variables_are_shown_in_the_order_of_the_manifest() -> None:
     env = {"B": "1", "A": "2", "C": "3"}
     shuffled = record({"C": "3", "A": "2", "B": "1"}, "0.2")
     assert list(to_manifest(shuffled)["spec"]["env"]) == ["A", "B", "C"]
-    ordered = replace(shuffled, env_names=env_order(env, "0.2"))
+    ordered = replace(shuffled, env_names=env_order(env))
     assert json.dumps(to_manifest(ordered)["spec"]["env"]) == json.dumps(env)
-    assert env_order(env, "0.1") == ()
+    assert env_order({"A": "1", "B": "2"}) == ()

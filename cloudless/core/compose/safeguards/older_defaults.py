@@ -1,0 +1,56 @@
+"""Detect that the current defaults would close a port or change a variable of a stored workload.
+
+The deployment removes the cause of each risk from the workload's record, so a risk is reported only once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.compose.safeguards.facts import SafeguardFacts
+from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.manifest import parse_manifest
+from cloudless.core.manifest.unquoted_env_values import list_converted_variables
+from cloudless.core.model import Port, WorkloadRecord, WorkloadSpec
+from cloudless.core.tasks.port_matching import match_ports
+
+
+def find_closed_service_ports(facts: SafeguardFacts) -> Iterator[Risk]:
+    for service, manifest in facts.manifests.items():
+        deployed = facts.observed.services.get(service)
+        if deployed is None or not deployed.record.has_open_ports:
+            continue
+        if ports := _list_closed_ports(deployed.record.spec, parse_manifest(manifest).spec):
+            problem = _describe_closed_ports(
+                f"service {service}", [str(port.container_port or port.name) for port in ports]
+            )
+            yield Risk(RiskKind.CLOSED_PORT, problem, "for outside clients, add `ports` or `x-cloudless.ingress`")
+
+
+def find_closed_ports(stored: WorkloadRecord, submitted: WorkloadSpec) -> Iterator[Risk]:
+    if stored.has_open_ports and (ports := _list_closed_ports(stored.spec, submitted)):
+        problem = _describe_closed_ports(f"workload {stored.name}", [port.name for port in ports])
+        yield Risk(RiskKind.CLOSED_PORT, problem, "for outside clients, add `publish` to the port, or add `ingress`")
+
+
+def find_converted_variables(stored: WorkloadRecord, submitted: WorkloadSpec) -> Iterator[Risk]:
+    for name in list_converted_variables(stored, submitted):
+        yield Risk(
+            RiskKind.UNQUOTED_VALUE,
+            f"variable {name} of workload {stored.name} would change, because its unquoted value is stored as YAML "
+            "converts it, and is now used as written",
+            "quote the value that you want; `cloudless workload get -o yaml` shows the current one",
+        )
+
+
+def _list_closed_ports(before: WorkloadSpec, after: WorkloadSpec) -> list[Port]:
+    """Return the existing ports that would have neither a host port, nor a published port, nor a route."""
+    published = {port.name for port in after.service.ports if port.published}
+    reachable = published | {route.port for route in after.service.routes}
+    existing = match_ports(after.ports, before.ports)
+    return [port for port in after.ports if port.name in existing and not port.host_port and port.name not in reachable]
+
+
+def _describe_closed_ports(subject: str, ports: list[str]) -> str:
+    noun = "port" if len(ports) == 1 else "ports"
+    return f"{noun} {', '.join(ports)} of {subject} would no longer be reachable from outside the cluster"
