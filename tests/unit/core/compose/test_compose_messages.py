@@ -71,9 +71,8 @@ def test_only_manifest_fields_are_replaced(message, expected):
 @pytest.mark.parametrize("form", ["cron: %s", "schedule: {cron: %s}", "- %s"])
 @pytest.mark.parametrize("cron", ["*/5 * * * *", "* * * * *", "@daily"])
 def test_an_unquoted_schedule_gets_the_advice_to_add_quotes(tmp_path, form, cron):
-    with pytest.raises(InvalidSpec, match="put the value in quotes") as raised:
+    with pytest.raises(InvalidSpec, match=r"compose\.yaml:5: invalid YAML syntax: .* quote values .* such as \* or @"):
         convert_web(tmp_path, "x-cloudless:", "  " + form % cron)
-    assert cron == "@daily" or f'"{cron}"' in raised.value.message
 
 
 def test_more_services_cause_no_more_warnings(tmp_path):
