@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import os
 
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.project_loader import load_project
 from tests.architecture.tree import ROOT
 

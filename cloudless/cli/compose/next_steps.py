@@ -9,45 +9,46 @@ from collections.abc import Iterator, Sequence
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.unsupported_options import is_given
 from cloudless.client.compose.deployed_project import list_volumes
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.operations.backups.volumes.backups import list_backups
+from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError
 
 
-def describe_next_steps(deployment: Deployment, addresses: Sequence[str]) -> Iterator[str]:
-    name, program = deployment.project.name, _build_program(deployment)
+def describe_next_steps(client: Client, prepared: PreparedProject, addresses: Sequence[str]) -> Iterator[str]:
+    name, program = prepared.project.name, _build_program(prepared)
     urls = [address for address in addresses if "://" in address]
-    if preview := deployment.preview:
+    if preview := prepared.preview:
         yield f"Preview {preview.name} is deployed" + (f" at {', '.join(dict.fromkeys(urls))}" if urls else ".")
         yield f"It expires on {time.strftime('%Y-%m-%d at %H:%M UTC', time.gmtime(preview.expires_at_ms // 1000))}."
         yield f"To delete it earlier, run `{program} down -p {name} --preview {preview.name}`."
         return
     yield f"Project {name} is deployed" + (f" at {', '.join(dict.fromkeys(urls or addresses))}" if addresses else ".")
-    if not urls and not deployment.selection.services and current().output in ("table", "wide"):
+    if not urls and not prepared.selection.services and current().output in ("table", "wide"):
         yield "For HTTPS, add `x-cloudless: {ingress: [{host: app.example.com, port: 80}]}` to a service."
     yield f"To follow its logs, run `{program} logs -p {name} -f`."
-    if _lacks_backups(deployment):
+    if _lacks_backups(client, prepared.namespace):
         yield "The project's volumes have no backup yet."
         yield f"Next: {program} protect {name} --backup-to s3://BUCKET/{name} --notify ntfys://HOST/TOPIC"
     else:
         yield f"Next: run `{program} protect {name} --check` to see which failures the project survives."
 
 
-def _build_program(deployment: Deployment) -> str:
+def _build_program(prepared: PreparedProject) -> str:
     """Return `cloudless` with the options that a suggested command needs to reach the same cluster and namespace."""
     options = current()
     values = {"context": options.context, "coordinator": ",".join(options.coordinators)}
-    values["namespace"] = deployment.preview.project if deployment.preview else deployment.namespace
+    values["namespace"] = prepared.preview.project if prepared.preview else prepared.namespace
     words = (word for name, value in values.items() if is_given(name) for word in (f"--{name}", value))
     return shlex.join(["cloudless", *words])
 
 
-def _lacks_backups(deployment: Deployment) -> bool:
+def _lacks_backups(client: Client, namespace: str) -> bool:
     try:
-        volumes = list_volumes(deployment.client, deployment.namespace)
+        volumes = list_volumes(client, namespace)
         if not volumes or any(volume.last_backup_at_ms for volume in volumes.values()):
             return False
         # Restored or converted data has no backup yet, even in a protected project.
-        return not any(policy.enabled for policy in list_backups(deployment.client, deployment.namespace).policies)
+        return not any(policy.enabled for policy in list_backups(client, namespace).policies)
     except CloudlessError:  # The deployment has succeeded, so a suggestion must not make the command fail.
         return False

@@ -14,9 +14,9 @@ from typing import TextIO
 
 import click
 
-from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook
 from cloudless.cli.interaction.exec import run_command
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.run import (
     RunOptions,
     build_sleep_manifest,
@@ -35,17 +35,25 @@ _REPLACEMENT_CHARACTER = "\ufffd".encode()
 _S6_ENTRYPOINT = "/init"
 
 
-def run_once(deployment: Deployment, options: RunOptions, *, interactive: bool, terminal: bool) -> int:
+def run_once(
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions, *, interactive: bool, terminal: bool
+) -> int:
     """Run a one-off command for a Compose service and return its exit code. The service's dependencies are started
     first.
     """
-    manifest = prepare_one_off(deployment, options, DockerTakeoverHook())
-    with download_generated_files(deployment, options, manifest):
-        return _run_task(deployment, options, manifest, interactive=interactive, terminal=terminal)
+    manifest = prepare_one_off(invocation, prepared, options)
+    with download_generated_files(invocation, prepared, options, manifest):
+        return _run_task(invocation, prepared, options, manifest, interactive=interactive, terminal=terminal)
 
 
 def _run_task(
-    deployment: Deployment, options: RunOptions, manifest: Manifest, *, interactive: bool, terminal: bool
+    invocation: Invocation,
+    prepared: PreparedProject,
+    options: RunOptions,
+    manifest: Manifest,
+    *,
+    interactive: bool,
+    terminal: bool,
 ) -> int:
     has_input = interactive and _has_input()
     saves_output = interactive and bool(options.command) and _saves_output(terminal=terminal)
@@ -55,18 +63,20 @@ def _run_task(
         if command[:1] == [_S6_ENTRYPOINT] and not has_input:
             reason = f"the entrypoint {_S6_ENTRYPOINT} must be the container's main process"
         elif command:
-            with start_one_off(deployment, options, build_sleep_manifest(manifest)) as task:
-                if task.state == "RUNNING" and can_sleep(deployment.client, task):
+            with start_one_off(invocation, prepared, options, build_sleep_manifest(manifest)) as task:
+                if task.state == "RUNNING" and can_sleep(invocation.client, task):
                     terminal = terminal and sys.stdin.isatty() and sys.stdout.isatty()
-                    return run_command(deployment.client, task.desired.id, command, stdin=has_input, terminal=terminal)
+                    return run_command(invocation.client, task.desired.id, command, stdin=has_input, terminal=terminal)
             detail = "" if task.state == "RUNNING" else f" ({task.observed.message})"
             reason = f"this requires `sleep`, which failed to start in the container{detail}"
         limit = "standard input is not forwarded to the command" if has_input else "the output is limited to text"
         click.echo(f"note: {limit}: {reason}", err=True)
-    return _run_as_main_process(deployment, options, manifest)
+    return _run_as_main_process(invocation, prepared, options, manifest)
 
 
-def _run_as_main_process(deployment: Deployment, options: RunOptions, manifest: Manifest) -> int:
+def _run_as_main_process(
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest
+) -> int:
     """Run the command and print its log. Raises PermanentError if redirected output has lost bytes."""
     is_altered = False
 
@@ -75,8 +85,8 @@ def _run_as_main_process(deployment: Deployment, options: RunOptions, manifest: 
         is_altered = is_altered or (stream == "stdout" and _REPLACEMENT_CHARACTER in data)
         _write_output(stream, data)
 
-    with start_one_off(deployment, options, manifest) as task:
-        exit_code = follow_task(deployment.client, task, write, options.timeout_s)
+    with start_one_off(invocation, prepared, options, manifest) as task:
+        exit_code = follow_task(invocation.client, task, write, options.timeout_s)
     if is_altered and not exit_code and not sys.stdout.isatty():
         raise PermanentError(
             "the command succeeded, but its output is corrupt because the task's log replaced bytes that are not text",

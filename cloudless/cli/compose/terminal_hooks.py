@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 
-from cloudless.cli.compose import prompts, takeover_prompt
-from cloudless.cli.compose.docker_takeover import Takeover
+import click
+
+from cloudless.cli.compose import prompts
 from cloudless.cli.compose.signal_handling import clean_up_before_termination, ignore_signals, interrupt_on_signals
 from cloudless.cli.options import confirmation as terminal
-from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.hand_back.stored_record import find_hand_back
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.takeover.hook import TakeoverHook
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.compose.hand_back.record import build_handed_back_error
 from cloudless.core.compose.safeguards.risk import RiskKind
+from cloudless.errors import Conflict, UserError
 
+_LOCAL, _CLUSTER = "docker", "cluster"
 _OWN_OPTIONS = {RiskKind.SECRET: "--update-secrets", RiskKind.OTHER_PROJECT: "--same-project"}
 
 
@@ -37,6 +36,23 @@ class TerminalHooks(Hooks):
 
         return offer_free_ports(client, ports)
 
+    def choose_takeover(self, undecided: UserError) -> bool:
+        if not terminal.is_interactive():
+            raise undecided
+        question = (
+            "Stop the project's Docker containers and copy their data to the cluster (otherwise, new volumes start "
+            "empty)?"
+        )
+        return terminal.offer(question, default=None)
+
+    def choose_local_data(self, undecided: Conflict) -> bool:
+        if not terminal.is_interactive():
+            raise undecided
+        click.echo(undecided.message, err=True)
+        click.echo(f"  {_LOCAL}:   copy the data from this machine, and keep the cluster's data as a copy", err=True)
+        click.echo(f"  {_CLUSTER}:  continue without the changes that were made in Docker Compose", err=True)
+        return bool(click.prompt("Data to use", type=click.Choice([_LOCAL, _CLUSTER]), err=True) == _LOCAL)
+
     def is_interactive(self) -> bool:
         return terminal.is_interactive()
 
@@ -52,24 +68,3 @@ class TerminalHooks(Hooks):
 
     def ignore_interrupts(self) -> AbstractContextManager[None]:
         return ignore_signals()
-
-
-class DockerTakeoverHook(TakeoverHook):
-    """Offers to migrate the project from the local Docker. If `take_over` is None, the user is asked."""
-
-    def __init__(self, take_over: bool | None = None) -> None:
-        self._take_over = take_over
-
-    def decide(self, deployment: Deployment) -> Takeover | None:
-        return takeover_prompt.decide_takeover(deployment, self._take_over)
-
-    def describe(self, deployment: Deployment) -> Iterable[str]:
-        if (record := find_hand_back(deployment)) is not None:
-            return [f"warning: {build_handed_back_error(deployment.namespace, record).message}"]
-        takeover = takeover_prompt.find_takeover(deployment)
-        return takeover_prompt.describe_takeover(takeover) if takeover else ()
-
-    def require_decided(self, deployment: Deployment) -> None:
-        super().require_decided(deployment)
-        if (takeover := takeover_prompt.find_takeover(deployment)) is not None:
-            raise takeover_prompt.build_undecided_error(takeover)

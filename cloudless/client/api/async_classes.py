@@ -330,11 +330,7 @@ class AsyncCompose:
         )
 
     async def history(self, name: str, *, namespace: str | None = None) -> tuple[ComposeRelease, ...]:
-        """Return the retained releases of a project, newest first.
-
-        Raises:
-            Conflict: The feature level of the cluster is below 0.6.
-        """
+        """Return the retained releases of a project, newest first."""
         return await run_in_thread(lambda: self._blocking.history(name, namespace=namespace))
 
     async def rollback(

@@ -95,7 +95,8 @@ class Compose(SessionBound):
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
-        from cloudless.client.compose.deployment import Deployment, ServiceSelection
+        from cloudless.client.compose.deployment.conversion import ServiceSelection
+        from cloudless.client.compose.deployment.preparation import prepare_deployment
         from cloudless.client.compose.hooks import Hooks
         from cloudless.client.compose.placement.service_nodes import read_placements
         from cloudless.client.compose.up import UpOptions, deploy_project
@@ -107,9 +108,9 @@ class Compose(SessionBound):
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             choice.update_secrets = update_secrets
             choice.accepted_risks = parse_kinds(_to_names("accept", accept))
-            deployment = Deployment(client, choice, selection, Hooks())
-            results = deploy_project(deployment, options)
-            placements = read_placements(deployment)
+            invocation, prepared = prepare_deployment(client, choice, selection, Hooks())
+            results = deploy_project(invocation, prepared, options)
+            placements = read_placements(client, prepared)
         return tuple(_to_change(service, result, placements[service]) for service, result in results.items())
 
     def plan(
@@ -133,7 +134,8 @@ class Compose(SessionBound):
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
             Conflict: The project conflicts with another project or workload.
         """
-        from cloudless.client.compose.deployment import Deployment, ServiceSelection
+        from cloudless.client.compose.deployment.conversion import ServiceSelection
+        from cloudless.client.compose.deployment.preparation import prepare_deployment
         from cloudless.client.compose.dry_run import dry_run_deployment
         from cloudless.client.compose.hooks import Hooks
         from cloudless.client.compose.placement.service_nodes import predict_placements
@@ -142,14 +144,14 @@ class Compose(SessionBound):
         with self._session.operation() as client:
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             choice.is_read_only = True
-            deployment = Deployment(client, choice, selection, Hooks())
-            steps, workloads, port_conflict = dry_run_deployment(deployment)
+            invocation, prepared = prepare_deployment(client, choice, selection, Hooks())
+            steps, workloads, port_conflict = dry_run_deployment(invocation, prepared)
             if port_conflict:
                 raise port_conflict
-            placements = predict_placements(deployment, workloads)
+            placements = predict_placements(client, prepared, workloads)
         changes = tuple(
             _to_change(service, workload, placements[service])
-            for service, workload in zip(deployment.conversion.manifests, workloads, strict=True)
+            for service, workload in zip(prepared.conversion.manifests, workloads, strict=True)
         )
         has_changes = bool(steps) or any(change.action != "unchanged" for change in changes)
         return ComposePlan(changes=changes, steps=tuple(steps), has_changes=has_changes)
@@ -187,11 +189,7 @@ class Compose(SessionBound):
             remove_project(client, choice, options, Hooks())
 
     def history(self, name: str, *, namespace: str | None = None) -> tuple[ComposeRelease, ...]:
-        """Return the retained releases of a project, newest first.
-
-        Raises:
-            Conflict: The feature level of the cluster is below 0.6.
-        """
+        """Return the retained releases of a project, newest first."""
         from cloudless.client.compose.releases.history import list_releases
         from cloudless.rpc.v1.objects_pb2 import ReleaseStatus
 

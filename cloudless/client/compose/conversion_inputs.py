@@ -11,9 +11,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.project_options import ProjectOptions
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, PathKind, is_older_agent
+from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, PathKind
 from cloudless.core.compose.convert.local_paths import list_local_paths
 from cloudless.core.compose.convert.network_features.route_options import list_page_paths
 from cloudless.core.compose.convert.placement import NODE_LABEL
@@ -58,7 +58,6 @@ def add_nodes(
     return replace(
         facts,
         nodes={service: node for service, node in chosen.items() if node},
-        has_older_agents=any(is_older_agent(node.info.executors, node.info.capabilities) for node in nodes),
         can_publish_ports=not nodes or not all(node.info.network.plain for node in nodes),
     )
 

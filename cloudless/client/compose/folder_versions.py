@@ -16,14 +16,14 @@ from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.local_databases import list_database_paths, omit_databases
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.volumes.folder_sync import ROOT
-from cloudless.errors import Denied, MethodNotAllowed, NotFound, Unavailable
+from cloudless.errors import Denied, NotFound, Unavailable
 
 
 def read_version(client: Client, namespace: str, folder: Folder, inventory: Inventory) -> Tree | None:
     """Return the tree to push for a folder, or None if the cluster keeps its version.
 
     If a read-only folder differs from a stored version only in the owners of world-readable files, the tree has the
-    stored owners. Always resetting the owners would instead change the folders that earlier releases have pushed.
+    stored owners. Always resetting the owners would instead change folders that are already deployed.
     """
     kept = list_kept_paths(client, namespace, folder)
     if folder.missing or folder.is_database or ROOT in kept:
@@ -34,7 +34,7 @@ def read_version(client: Client, namespace: str, folder: Folder, inventory: Inve
     for digest in dict.fromkeys(inventory.folder_digests.get(folder.name, ()) if folder.is_read_only else ()):
         if digest == digest_of(encode_index(tree.index)):
             break
-        with suppress(Denied, MethodNotAllowed, NotFound, Unavailable):
+        with suppress(Denied, NotFound, Unavailable):
             stored = read_index(client, namespace, digest)
             if strip_irrelevant_owners(stored) == strip_irrelevant_owners(tree.index):
                 return replace(tree, index=stored)
@@ -53,7 +53,7 @@ def _read_partially(
     index = add_deployed_entries(client, namespace, folder, inventory, tree.index, kept)
     tree = replace(tree, index=omit_databases(index, paths))
     for newest in inventory.folder_digests.get(folder.name, ())[-1:]:
-        with suppress(Denied, MethodNotAllowed, NotFound, Unavailable):
+        with suppress(Denied, NotFound, Unavailable):
             stored = omit_databases(read_index(client, namespace, newest), paths)
             if stored[1:] == tree.index[1:]:  # A local database server may have changed the owner of the root.
                 return None

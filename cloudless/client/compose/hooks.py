@@ -10,6 +10,7 @@ from cloudless.client.transport.cancellation import CancelScope
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.confirmation import build_unconfirmed_error
+from cloudless.errors import Conflict, UserError
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
@@ -50,6 +51,17 @@ class Hooks:
     def offer_free_ports(self, client: Client, ports: Sequence[int]) -> bool:
         """Offer to move the coordinators off the `ports` that the project publishes. Return whether they have moved."""
         return False
+
+    def choose_takeover(self, undecided: UserError) -> bool | None:
+        """Return whether to copy a project's data from the local Docker, or raise `undecided`.
+
+        None means that the caller does not offer a takeover, so that starting without the data is a risk.
+        """
+        return None
+
+    def choose_local_data(self, undecided: Conflict) -> bool:
+        """Return whether a handed-back project continues with the data of Docker Compose, or raise `undecided`."""
+        raise undecided
 
     def is_interactive(self) -> bool:
         """Return whether a user can answer questions that an unattended program is never asked."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.deployed_project import list_volumes, read_deployed_project
-from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.observation import to_observed_project
-from cloudless.client.compose.placement.cluster_facts import read_deployed_services
+from cloudless.client.compose.placement.conversion_facts import read_deployed_services
 from cloudless.client.compose.project_resources import read_inventory
 from cloudless.client.operations.artifacts.artifact_inspection import read_architecture
 from cloudless.client.operations.artifacts.image_push import ImagePusher

@@ -12,7 +12,6 @@ from contextvars import copy_context
 from typing import NamedTuple
 
 from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.tasks.logs import LineSplitter, LogLine, read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report
@@ -56,8 +55,7 @@ def read_service_logs(
     ]
     follows = any(request.follow for request in requests.values())
     items = _merge(readers, scope) if follows else itertools.chain(*readers)
-    # A coordinator older than 0.5 does not mark the end of a history, so the merge would wait forever.
-    if any(request.history for request in requests.values()) and (not follows or has_feature_level(client, "0.5")):
+    if any(request.history for request in requests.values()):
         histories = (itertools.takewhile(lambda item: item is not _END_OF_HISTORY, reader) for reader in readers)
         items = itertools.chain(heapq.merge(*histories, key=lambda item: item.at_ms), items)
     try:

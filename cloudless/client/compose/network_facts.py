@@ -5,8 +5,6 @@ from __future__ import annotations
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.transport.rpc_catalog import LIST_NAMESPACES, WHO_AM_I
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
-from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.network_features.facts import NetworkFacts, build_network_facts
 from cloudless.core.compose.project import Project
 from cloudless.core.model import ServiceSpec
@@ -15,21 +13,21 @@ from cloudless.rpc.v1.cluster_pb2 import ListNamespacesRequest
 from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 
 
-def fetch_network_facts(client: Client, project: Project, facts: DeploymentFacts) -> NetworkFacts:
+def fetch_network_facts(client: Client, project: Project, namespace: str) -> NetworkFacts:
     """No request is sent for a project that has neither shared networks nor static addresses."""
-    if not facts.supports(feature_gates.COMPOSE_NETWORK_FEATURES) or not _needs_facts(project):
+    if not _needs_facts(project):
         return NetworkFacts()
     sees_all = not client.call(WHO_AM_I, WhoAmIRequest()).namespaces
-    request = ListNamespacesRequest(namespace=facts.namespace)
+    request = ListNamespacesRequest(namespace=namespace)
     namespaces = () if sees_all else client.call(LIST_NAMESPACES, request).namespaces
-    records = (workload.record for workload in list_workloads(client, "" if sees_all else facts.namespace))
+    records = (workload.record for workload in list_workloads(client, "" if sees_all else namespace))
     services = (
         (record.namespace, codec.from_message(record.spec.service, ServiceSpec))
         for record in records
         if not record.deleted_at_ms
     )
-    is_privileged = any(entry.settings.privileged for entry in namespaces if entry.settings.name == facts.namespace)
-    return build_network_facts(facts.namespace, services, sees_all=sees_all, is_privileged=is_privileged)
+    is_privileged = any(entry.settings.privileged for entry in namespaces if entry.settings.name == namespace)
+    return build_network_facts(namespace, services, sees_all=sees_all, is_privileged=is_privileged)
 
 
 def _needs_facts(project: Project) -> bool:

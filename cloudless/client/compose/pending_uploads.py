@@ -1,8 +1,7 @@
 """Determine which images, folders, secrets and configs `compose up` would upload. Nothing is written to the cluster.
 
 Folders are compared by digest, images by ID, and secrets and configs by content. The result is uncertain for an image
-that still has to be built. It is also uncertain for a secret if the cluster is older than 0.4 or the user has the
-viewer role.
+that still has to be built. It is also uncertain for a secret if the user has the viewer role.
 """
 
 from __future__ import annotations
@@ -10,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.project_resources import (
     Values,
@@ -22,9 +22,10 @@ from cloudless.client.compose.safeguards.secret_replacements import compare_valu
 from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.artifacts.image_export import inspect_local_image
 from cloudless.client.progress import report
-from cloudless.core import feature_gates
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.artifacts.names import normalize_image
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose_labels import PULL_INTERVAL_ANNOTATION
 from cloudless.core.model import ArtifactKind
@@ -43,48 +44,51 @@ class Difference:
     is_certain: bool = True
 
 
-def list_differences(deployment: Deployment, values: Values) -> list[Difference]:
-    pushed = list_pushed(deployment.client, deployment.namespace)
+def list_differences(client: Client, prepared: PreparedProject, values: Values) -> list[Difference]:
+    pushed = list_pushed(client, prepared.namespace)
     return [
         *_compare_images(
-            deployment, {artifact.name: artifact.image_id for artifact in pushed if artifact.kind is ArtifactKind.IMAGE}
+            prepared, {artifact.name: artifact.image_id for artifact in pushed if artifact.kind is ArtifactKind.IMAGE}
         ),
-        *_compare_registry_images(deployment),
+        *_compare_registry_images(client, prepared),
         *_compare_folders(
-            deployment, {artifact.name: artifact.digest for artifact in pushed if artifact.kind is ArtifactKind.FOLDER}
+            client,
+            prepared.cluster,
+            prepared.conversion,
+            {artifact.name: artifact.digest for artifact in pushed if artifact.kind is ArtifactKind.FOLDER},
         ),
-        *_compare_values(deployment, values),
+        *_compare_values(client, prepared.cluster, prepared.conversion, values),
     ]
 
 
-def _compare_images(deployment: Deployment, ids: Mapping[str, str]) -> Iterator[Difference]:
-    built = dict.fromkeys(build.image for build in deployment.builds)
+def _compare_images(prepared: PreparedProject, ids: Mapping[str, str]) -> Iterator[Difference]:
+    built = dict.fromkeys(build.image for build in prepared.builds)
     for image in built:
-        users = _find_dependent_services(deployment, "image", image)
-        reason = " again, because no node has it" if deployment.inventory.is_image_lost(image) else ""
+        users = _find_dependent_services(prepared.conversion, "image", image)
+        reason = " again, because no node has it" if prepared.cluster.inventory.is_image_lost(image) else ""
         yield Difference(f"image {image} would be built{reason}", users, is_certain=normalize_image(image) not in ids)
-    pushed = list_images_to_push(deployment.conversion, deployment.inventory, built)
-    warn_about_unavailable_images(deployment.conversion, deployment.inventory, {*built, *pushed})
+    pushed = list_images_to_push(prepared.conversion, prepared.cluster.inventory, built)
+    warn_about_unavailable_images(prepared.conversion, prepared.cluster.inventory, {*built, *pushed})
     for image in pushed:
         if (name := normalize_image(image)) not in ids or ids[name] != inspect_local_image(name).id:
-            yield Difference(f"image {image} would be pushed", _find_dependent_services(deployment, "image", image))
-        elif deployment.inventory.is_image_unavailable(image):
+            yield Difference(
+                f"image {image} would be pushed", _find_dependent_services(prepared.conversion, "image", image)
+            )
+        elif prepared.cluster.inventory.is_image_unavailable(image):
             yield Difference(f"image {image} would be pushed again, because no reachable node has it", frozenset())
 
 
-def _compare_registry_images(deployment: Deployment) -> Iterator[Difference]:
+def _compare_registry_images(client: Client, prepared: PreparedProject) -> Iterator[Difference]:
     pulling = {
         service: manifest
-        for service, manifest in (
-            deployment.conversion.manifests.items() if deployment.supports(feature_gates.REGISTRY_DIGESTS) else ()
-        )
+        for service, manifest in prepared.conversion.manifests.items()
         if manifest["spec"].get("imagePullPolicy") == "ALWAYS"
         or PULL_INTERVAL_ANNOTATION in manifest["metadata"]["annotations"]
-        or service in deployment.reverted
+        or service in prepared.reverted
     }
     try:
         response = resolve_images(
-            deployment.client, deployment.conversion, deployment.inventory, pulling.values(), "policy", dry_run=True
+            client, prepared.conversion, prepared.cluster.inventory, pulling.values(), "policy", dry_run=True
         )
     except (Denied, Unavailable) as error:
         report(f"note: cannot check for newer images: {error.message}")
@@ -96,26 +100,30 @@ def _compare_registry_images(deployment: Deployment) -> Iterator[Difference]:
             yield Difference(f"a newer image of {service} would be pulled", frozenset({service}))
 
 
-def _compare_folders(deployment: Deployment, digests: Mapping[str, str]) -> Iterator[Difference]:
-    for name, folder in deployment.conversion.prerequisites.folders.items():
-        users = _find_dependent_services(deployment, "folder", name)
+def _compare_folders(
+    client: Client, cluster: ClusterFacts, conversion: Conversion, digests: Mapping[str, str]
+) -> Iterator[Difference]:
+    for name, folder in conversion.prerequisites.folders.items():
+        users = _find_dependent_services(conversion, "folder", name)
         if name not in digests:
             yield Difference(f"{folder.path} would be pushed", users)
         elif not folder.missing:
             try:
-                tree = read_version(deployment.client, deployment.namespace, folder, deployment.inventory)
+                tree = read_version(client, cluster.namespace, folder, cluster.inventory)
                 if tree is not None and digest_of(encode_index(tree.index)) != digests[name]:
                     yield Difference(f"folder {folder.path} has changed and would be pushed to the cluster", users)
             except UserError as error:
                 yield Difference(f"{folder.path} cannot be compared: {error.message}", users, is_certain=False)
 
 
-def _compare_values(deployment: Deployment, values: Values) -> Iterator[Difference]:
+def _compare_values(
+    client: Client, cluster: ClusterFacts, conversion: Conversion, values: Values
+) -> Iterator[Difference]:
     for (kind, name), value in values.items():
-        users = _find_dependent_services(deployment, kind.value, name)
-        if not deployment.inventory.has_value(kind, name):
+        users = _find_dependent_services(conversion, kind.value, name)
+        if not cluster.inventory.has_value(kind, name):
             yield Difference(f"{kind.value} {name} would be stored", users)
-        elif (is_equal := compare_value(deployment, kind, name, value)) is None:
+        elif (is_equal := compare_value(client, cluster.namespace, kind, name, value)) is None:
             yield Difference(
                 f"cannot check whether secret {name} has changed; it would be updated if it has",
                 users,
@@ -128,8 +136,8 @@ def _compare_values(deployment: Deployment, values: Values) -> Iterator[Differen
             )
 
 
-def _find_dependent_services(deployment: Deployment, kind: str, name: str) -> frozenset[str]:
-    manifests = deployment.conversion.manifests
+def _find_dependent_services(conversion: Conversion, kind: str, name: str) -> frozenset[str]:
+    manifests = conversion.manifests
     return frozenset(service for service, manifest in manifests.items() if name in _list_references(manifest)[kind])
 
 

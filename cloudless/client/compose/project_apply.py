@@ -1,23 +1,27 @@
-"""Apply the manifests of `compose up`, and restart the services that need new tasks.
+"""Apply the manifests of a deployment, and restart the services that need new tasks.
 
-From feature level 0.6, one request carries all changes. Below that level, or if the changes do not fit in one
-transaction, the client sends each restart itself.
+One request carries all changes. If they do not fit in one transaction, the client sends each restart itself.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from cloudless.client.compose.conversion_notes import warn_about_services
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.manifest_apply import Manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.compose.project_resources import Values, list_outdated, store_values
-from cloudless.client.compose.releases.uploads import list_uploads, upload_values
-from cloudless.client.compose.service_startup import execute_restarts, report_reruns
+from cloudless.client.compose.releases.history import suggest_rollback
+from cloudless.client.compose.releases.release_wait import ReleaseWait
+from cloudless.client.compose.releases.uploads import to_messages, upload_again, upload_values
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
+from cloudless.client.compose.service_startup import execute_restarts, report_reruns, run_services
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.progress import report, warn
-from cloudless.core import feature_gates
-from cloudless.core.compose.convert.inputs_and_outputs import Conversion
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.steps import ApplyStep, RestartReason, StartupPlan
@@ -30,8 +34,10 @@ from cloudless.core.compose.plan.up import (
     plan_apply,
     plan_startup,
 )
+from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.secrets.references import list_references
+from cloudless.errors import Conflict, NotFound, TooLarge
 from cloudless.rpc import codec
 from cloudless.rpc.compose_startup import build_startup
 from cloudless.rpc.v1.common_pb2 import Upload
@@ -44,43 +50,179 @@ from cloudless.rpc.v1.workload_pb2 import (
     ResolvedImages,
 )
 
+_RETRIES_MAX = 3
 _VERSION_FIELDS = ("secrets[].version", "files[].version")
 
 
-def apply_with_startup(
-    deployment: Deployment,
-    desired: DesiredProject,
-    values: Values,
-    dry_run: Mapping[str, ApplyResult],
-    images: ResolvedImages | None,
-) -> tuple[dict[str, ApplyResult], StartupPlan]:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Submission:
+    """Everything that the apply of a reviewed and uploaded project sends.
+
+    `desired` has the services to apply. The warnings in their `dry_run` have already been reported. A release after
+    `reviewed_release` needs a confirmation, unless that is None or the kinds of its risks are `accepted`.
+    `upgrade_orders` has the conversion of each volume, to whose result the apply switches.
+    """
+
+    prepared: PreparedProject
+    desired: DesiredProject
+    values: Values
+    dry_run: Mapping[str, ApplyResult]
+    images: ResolvedImages
+    uploads: Sequence[PushedArtifact]
+    reviewed_release: int | None
+    accepted: Collection[RiskKind] = ()
+    upgrade_orders: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AppliedProject:
+    """The result of an apply. `release` is the number of the release that it has created, or 0.
+
+    `plan` has the services to wait for. Unless it has `starts`, the cluster completes the deployment by itself.
+    """
+
+    results: Mapping[str, ApplyResult]
+    release: int
+    observed: ObservedProject
+    plan: StartupPlan
+
+
+def apply_submission(invocation: Invocation, submission: Submission) -> AppliedProject:
+    """Apply again if another deployment was first and the user accepts that, or if an upload has expired."""
+    prepared = submission.prepared
+    if not submission.desired.conversion.manifests:
+        return AppliedProject(results={}, release=0, observed=prepared.cluster.observed, plan=StartupPlan())
+    for _ in range(_RETRIES_MAX):
+        try:
+            return _apply(invocation, submission)
+        except NotFound:  # A pending upload can expire during a long migration or an unanswered question.
+            submission = replace(submission, uploads=upload_again(invocation, prepared, submission.uploads))
+        except Conflict:
+            reviewed = review_concurrent_releases(
+                invocation, prepared, submission.reviewed_release, submission.accepted
+            )
+            if reviewed == submission.reviewed_release:
+                raise
+            submission = replace(submission, reviewed_release=reviewed)
+    return _apply(invocation, submission)
+
+
+def wait_for_services(client: Client, applied: AppliedProject, timeout_s: float) -> None:
+    """Wait until the services are running. Raises WaitTimeout, or RolloutFailed after any automatic rollback."""
+    namespace = applied.observed.namespace
+    wait = ReleaseWait(client, namespace, applied.release, timeout_s)
+    if wait.is_monitored():
+        wait.run(applied.observed, applied.plan)
+        return
+    with suggest_rollback(client, namespace):
+        run_services(client, applied.observed, applied.plan, timeout_s)
+
+
+def _apply(invocation: Invocation, submission: Submission) -> AppliedProject:
+    try:
+        return _apply_with_startup(invocation.client, submission)
+    except TooLarge:
+        warn("the deployment does not fit in one transaction, so stay connected while the restarts are sent separately")
+        return _apply_then_restart(invocation.client, submission)
+
+
+def _apply_with_startup(client: Client, submission: Submission) -> AppliedProject:
     """Send the manifests, the restarts and the starts in one request. The cluster then needs no further requests."""
-    client, namespace, conversion = deployment.client, deployment.namespace, desired.conversion
+    desired, cluster = submission.desired, submission.prepared.cluster
+    namespace, services = cluster.namespace, desired.conversion.manifests
     before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
-    new_values = upload_values(deployment, values)
-    outdated = list_outdated(client, namespace, values) | _list_users(before, new_values)
+    new_values = upload_values(client, namespace, submission.values)
+    outdated = list_outdated(client, namespace, submission.values) | _list_users(before, new_values)
     applies = plan_apply(desired, before, outdated)
-    uploads = [*list_uploads(deployment), *new_values]
-    preview = _preview(deployment, conversion, images, uploads)
-    updated = list_updated(deployment.observed, before)
-    updated.update(
-        service for service, result in zip(conversion.manifests, preview, strict=True) if result.starts_rollout
-    )
-    created = conversion.manifests.keys() - before.services.keys()
+    uploads = [*to_messages(submission.uploads), *new_values]
+    preview = _preview(client, submission, uploads)
+    updated = list_updated(cluster.observed, before)
+    updated.update(service for service, result in zip(services, preview, strict=True) if result.starts_rollout)
+    created = services.keys() - before.services.keys()
     plan = plan_startup(desired, applies, before, before, created=created, updated=updated, outdated=outdated)
     applies, plan = merge_into_apply(applies, plan)
     manifests = build_manifests(desired, applies)
     startup = build_startup(before, plan)
-    startup.removed.extend(orphan.record.name for orphan in list_removals(desired, deployment.observed))
-    response = _submit(deployment, conversion, manifests, startup, images, uploads)
+    startup.removed.extend(orphan.record.name for orphan in list_removals(desired, cluster.observed))
+    response = _submit(client, submission, manifests, startup, uploads)
     for value in new_values:
         report(f"{value.kind} {value.name} replaced (version {value.version})")
     results = dict(zip(manifests, response.results, strict=True))
-    _report_results(results, plan, dry_run, outdated)
+    _report_results(results, plan, submission.dry_run, outdated)
     reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
     report_reruns(service for service in reruns if service not in plan.renewed)
-    _record_release(deployment, response)
-    return results, plan
+    _report_release(response)
+    current = read_observed_project(client, namespace)
+    return AppliedProject(results=results, release=response.release, observed=current, plan=replace(plan, starts=()))
+
+
+def _apply_then_restart(client: Client, submission: Submission) -> AppliedProject:
+    """Send the values, the manifests and then each restart. The wait for the services does the starts."""
+    desired, values, cluster = submission.desired, submission.values, submission.prepared.cluster
+    namespace = cluster.namespace
+    before = read_observed_project(client, namespace)
+    store_values(client, namespace, values, cluster.inventory)
+    applies = plan_apply(desired, before, list_outdated(client, namespace, values))
+    results, release = _apply_manifests(client, submission, applies)
+    current = read_observed_project(client, namespace)
+    outdated = list_outdated(client, namespace, values)
+    created = current.services.keys() - cluster.observed.services.keys()
+    updated = list_updated(cluster.observed, current)
+    plan = plan_startup(desired, applies, before, current, created=created, updated=updated, outdated=outdated)
+    execute_restarts(client, current, plan)
+    _report_results(results, plan, submission.dry_run, outdated)
+    report_reruns(service for service in list_deferred(applies) if service not in plan.renewed)
+    report_reruns(step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
+    return AppliedProject(results=results, release=release, observed=current, plan=plan)
+
+
+def _apply_manifests(
+    client: Client, submission: Submission, applies: Sequence[ApplyStep]
+) -> tuple[dict[str, ApplyResult], int]:
+    """Return the results and the new release. Stopping a deferred service is not reported as a change."""
+    deferred, uploads = list_deferred(applies), to_messages(submission.uploads)
+    preview = _preview(client, submission, uploads) if deferred else ()
+    manifests = build_manifests(submission.desired, applies)
+    response = _submit(client, submission, manifests, None, uploads)
+    _report_release(response)
+    results = dict(zip(manifests, response.results, strict=True))
+    for service, planned in zip(submission.desired.conversion.manifests, preview, strict=False):
+        if service in deferred:
+            results[service].action = planned.action
+            results[service].changed_fields[:] = planned.changed_fields
+    return results, response.release
+
+
+def _preview(client: Client, submission: Submission, uploads: Sequence[Upload]) -> Sequence[ApplyResult]:
+    conversion = submission.desired.conversion
+    options = ApplyWorkloadRequest(dry_run=True, images=submission.images, uploads=uploads)
+    return apply_project(client, conversion, conversion.manifests, options).results
+
+
+def _submit(
+    client: Client,
+    submission: Submission,
+    manifests: Manifests,
+    startup: ComposeStartup | None,
+    uploads: Sequence[Upload],
+) -> ApplyWorkloadResponse:
+    """Apply the manifests. Raises Conflict if another deployment has interfered, or NotFound if an upload is gone."""
+    options = ApplyWorkloadRequest(
+        compose=startup,
+        images=submission.images,
+        source=codec.to_message(submission.prepared.source, ReleaseSource),
+        if_newest_release=submission.reviewed_release,
+        upgrade_orders=submission.upgrade_orders,
+        uploads=uploads,
+    )
+    return apply_project(client, submission.desired.conversion, manifests, options)
+
+
+def _report_release(response: ApplyWorkloadResponse) -> None:
+    if response.release:
+        report(f"created release {response.release}")
+    if response.release_too_large:
+        warn(f"release {response.release} is too large to store, so `compose rollback` cannot restore it later")
 
 
 def _list_users(project: ObservedProject, values: Sequence[Upload]) -> set[str]:
@@ -90,88 +232,6 @@ def _list_users(project: ObservedProject, values: Sequence[Upload]) -> set[str]:
         for workload in project.services.values()
         if any((use.kind.value, use.name) in names for use in list_references(workload.record.spec))
     }
-
-
-def _preview(
-    deployment: Deployment, conversion: Conversion, images: ResolvedImages | None, uploads: Sequence[Upload]
-) -> Sequence[ApplyResult]:
-    options = ApplyWorkloadRequest(dry_run=True, images=images, uploads=uploads)
-    return apply_project(deployment.client, conversion, conversion.manifests, options).results
-
-
-def _submit(
-    deployment: Deployment,
-    conversion: Conversion,
-    manifests: Manifests,
-    startup: ComposeStartup | None,
-    images: ResolvedImages | None,
-    uploads: Sequence[Upload],
-) -> ApplyWorkloadResponse:
-    """Apply the manifests. Raises Conflict if another deployment has interfered, or NotFound if an upload is gone."""
-    options = ApplyWorkloadRequest(
-        compose=startup,
-        images=images,
-        source=codec.to_message(deployment.source, ReleaseSource),
-        if_newest_release=deployment.reviewed_release,
-        upgrade_orders=deployment.data_upgrades.orders,
-        uploads=uploads,
-    )
-    if deployment.reviewed_release is not None and not uploads:
-        options.if_newest_digests.extend(upload.digest for upload in deployment.uploads)
-    return apply_project(deployment.client, conversion, manifests, options)
-
-
-def _record_release(deployment: Deployment, response: ApplyWorkloadResponse) -> None:
-    deployment.release = response.release
-    if response.release:
-        report(f"created release {response.release}")
-    if response.release_too_large:
-        warn(f"release {response.release} is too large to store, so `compose rollback` cannot restore it later")
-
-
-def apply_then_restart(
-    deployment: Deployment,
-    desired: DesiredProject,
-    values: Values,
-    dry_run: Mapping[str, ApplyResult],
-    images: ResolvedImages | None,
-) -> tuple[dict[str, ApplyResult], ObservedProject, StartupPlan]:
-    """Send the manifests and then each restart. The caller does the starts."""
-    client, namespace = deployment.client, deployment.namespace
-    before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
-    if deployment.supports(feature_gates.PENDING_UPLOADS):  # Large values may not fit in the apply's transaction.
-        store_values(client, namespace, values, deployment.inventory)
-    applies = plan_apply(desired, before, list_outdated(client, namespace, values))
-    results = _apply(deployment, desired, applies, images)
-    current = read_observed_project(client, namespace)
-    outdated = list_outdated(client, namespace, values)
-    created = current.services.keys() - deployment.observed.services.keys()
-    updated = list_updated(deployment.observed, current)
-    plan = plan_startup(desired, applies, before, current, created=created, updated=updated, outdated=outdated)
-    execute_restarts(client, current, plan)
-    _report_results(results, plan, dry_run, outdated)
-    report_reruns(service for service in list_deferred(applies) if service not in plan.renewed)
-    report_reruns(step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
-    return results, current, plan
-
-
-def _apply(
-    deployment: Deployment, desired: DesiredProject, applies: Sequence[ApplyStep], images: ResolvedImages | None
-) -> dict[str, ApplyResult]:
-    """Apply all manifests in a single request. Stopping a deferred service is not reported as a change."""
-    conversion, deferred, uploads = desired.conversion, list_deferred(applies), list_uploads(deployment)
-    dry_run = _preview(deployment, conversion, images, uploads) if deferred else ()
-    manifests = build_manifests(desired, applies)
-    response = (
-        _submit(deployment, conversion, manifests, None, images, uploads) if manifests else ApplyWorkloadResponse()
-    )
-    _record_release(deployment, response)
-    results = dict(zip(manifests, response.results, strict=True))
-    for service, planned in zip(conversion.manifests, dry_run, strict=False):
-        if service in deferred:
-            results[service].action = planned.action
-            results[service].changed_fields[:] = planned.changed_fields
-    return results
 
 
 def _report_results(

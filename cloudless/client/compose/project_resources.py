@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.deployed_project import DeployedProject, read_deployed_project
 from cloudless.client.compose.folder_versions import read_version
 from cloudless.client.compose.hooks import Hooks
-from cloudless.client.compose.local_docker import docker_cli
-from cloudless.client.compose.local_docker.local_images import ImageOrigin, detect_origin
+from cloudless.client.compose.local_images import ImageOrigin, detect_origin
 from cloudless.client.compose.writable_folders.unreadable_files import (
     build_unavailable_error,
     list_kept_paths,

@@ -15,13 +15,11 @@ from cloudless.client.compose.manifest_apply import apply_manifests
 from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.project_resources import list_local_images, read_inventory
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
-from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.compose.plan.manifests import Manifest
@@ -55,13 +53,10 @@ def pull_images(
     Raises ImageMissing if a node cannot pull an image. A preview pulls on one node, because it has one replica.
     """
     inventory = read_inventory(client, conversion.namespace)
-    services, resolved = dict(_list_services_to_pull(conversion, inventory)), ResolveImagesResponse()
-    if has_feature_level(
-        client, feature_gates.REGISTRY_DIGESTS
-    ):  # The lookup fails quickly during an outage, whereas a task would retry.
-        resolved = resolve_images(
-            client, conversion, inventory, list(map(_select_image_fields, services.values())), "always", pending=pending
-        )
+    services = dict(_list_services_to_pull(conversion, inventory))
+    lookups = list(map(_select_image_fields, services.values()))
+    # The lookup fails quickly during an outage, whereas a task would retry.
+    resolved = resolve_images(client, conversion, inventory, lookups, "always", pending=pending)
     pulls = {
         service: with_unique_name(build_pull(manifest), "pull")
         for service, manifest in services.items()

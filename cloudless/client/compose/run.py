@@ -9,23 +9,37 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
+from cloudless.client.compose.deployment.validation import validate_deployment
+from cloudless.client.compose.identity.deployment_record import save_record
 from cloudless.client.compose.manifest_apply import apply_manifests
-from cloudless.client.compose.project_resources import read_values
+from cloudless.client.compose.migration.takeover.choice import require_decided_takeover
+from cloudless.client.compose.migration.takeover.hostnames import restore_hostnames
+from cloudless.client.compose.placement.bound_directories import create_bound_directories
+from cloudless.client.compose.placement.large_copies import confirm_large_copy
+from cloudless.client.compose.project_apply import Submission, apply_submission, wait_for_services
+from cloudless.client.compose.project_resources import Values, read_values, store_values
 from cloudless.client.compose.releases.images import select_run_images
 from cloudless.client.compose.releases.run_after_rollback import keep_restored_image, start_rolled_back_dependencies
-from cloudless.client.compose.releases.uploads import upload_resources
-from cloudless.client.compose.safeguards.deployment_confirmation import DeploymentReview
+from cloudless.client.compose.releases.uploads import build_project, store_new_values, upload_folders, upload_images
+from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
+from cloudless.client.compose.safeguards.deployment_confirmation import (
+    confirm_built_databases,
+    confirm_risks,
+    require_no_violation,
+)
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
+from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
+from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
-from cloudless.client.compose.takeover.hook import NO_TAKEOVER, TakeoverHook
-from cloudless.client.compose.takeover.hostnames import restore_hostnames
-from cloudless.client.compose.up import apply_and_start
 from cloudless.client.compose.writable_folders.kept_files import describe_kept_files, read_folder_warning
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
@@ -35,6 +49,7 @@ from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.compose.plan.project_workloads import is_stopped
 from cloudless.core.compose.plan.write_conflicts import (
@@ -42,10 +57,18 @@ from cloudless.core.compose.plan.write_conflicts import (
     require_no_second_server,
 )
 from cloudless.core.compose.project_identity import list_images
+from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.volumes.database_server_identity import find_started_servers
 from cloudless.errors import Conflict, NotFound, PermanentError
-from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetTaskRequest, ReadLogsRequest, ResolvedImages, Task
+from cloudless.rpc.v1.workload_pb2 import (
+    ApplyResult,
+    GetRolloutRequest,
+    GetTaskRequest,
+    ReadLogsRequest,
+    ResolvedImages,
+    Task,
+)
 
 PLACEHOLDER_LIFETIME_S = 7 * 86_400
 """Time after which the placeholder `sleep` process exits, in case the CLI was killed before it could clean up."""
@@ -86,23 +109,23 @@ class RunOptions:
     assume_yes: bool = False
 
 
-def prepare_one_off(deployment: Deployment, options: RunOptions, takeover_hook: TakeoverHook = NO_TAKEOVER) -> Manifest:
+def prepare_one_off(invocation: Invocation, prepared: PreparedProject, options: RunOptions) -> Manifest:
     """Upload the resources of a service and start its dependencies. Return the manifest of the one-off task."""
-    if _starts_server(deployment, options):
-        require_no_second_server(deployment.desired, deployment.observed, options.service)
+    if _starts_server(prepared, options):
+        require_no_second_server(prepared.desired, prepared.cluster.observed, options.service)
     elif not options.command and options.entrypoint is None:
-        require_no_second_instance(deployment.desired, deployment.observed, options.service)
-    volumes = convert_run_volumes(deployment, options.service, options.volumes)
+        require_no_second_instance(prepared.desired, prepared.cluster.observed, options.service)
+    volumes = convert_run_volumes(prepared, options.service, options.volumes)
     if options.service_ports:
-        _require_free_ports(deployment, options.service)
-    _start_dependencies(deployment, options, takeover_hook)
-    service = copy_manifest(deployment.conversion.manifests[options.service])
-    add_run_volumes(deployment, service, volumes)
+        _require_free_ports(prepared.cluster, options.service)
+    prepared = _start_dependencies(invocation, restore_hostnames(invocation.client, prepared), options)
+    service = copy_manifest(prepared.conversion.manifests[options.service])
+    add_run_volumes(invocation.client, prepared.cluster, prepared.full_conversion, service, volumes)
     manifest = build_one_off(service, options)
-    keep_restored_image(deployment, options.service, manifest)
-    if not deployment.selection.with_dependencies:
+    keep_restored_image(invocation.client, prepared, options.service, manifest)
+    if not prepared.selection.with_dependencies:
         manifest["spec"].pop("after", None)
-    _warn_about_volumes(deployment, options.service, manifest)
+    _warn_about_volumes(invocation.client, prepared.conversion, options.service, manifest)
     return manifest
 
 
@@ -149,9 +172,9 @@ def _list_names(service: Manifest) -> tuple[str, ...]:
     return (service["metadata"]["name"], *(spec.get("aliases") or ()), *aliases, *(names.get("containers") or ()))
 
 
-def _require_free_ports(deployment: Deployment, service: str) -> None:
+def _require_free_ports(cluster: ClusterFacts, service: str) -> None:
     """Raise Conflict if the deployed service publishes ports. A service keeps its ports even while it is stopped."""
-    workload = deployment.deployed.services.get(service)
+    workload = cluster.deployed.services.get(service)
     if workload is None or workload.record.deleted_at_ms:
         return
     spec = workload.record.spec
@@ -164,7 +187,7 @@ def _require_free_ports(deployment: Deployment, service: str) -> None:
         )
 
 
-def _starts_server(deployment: Deployment, options: RunOptions) -> bool:
+def _starts_server(prepared: PreparedProject, options: RunOptions) -> bool:
     """Return whether the command starts a database server.
 
     The client checks this because the agent cannot detect a server that is started through `exec`.
@@ -173,49 +196,94 @@ def _starts_server(deployment: Deployment, options: RunOptions) -> bool:
     if not args or not {"--version", "-V", "--help"}.isdisjoint(args):
         return False
     if options.entrypoint is None and args[0].startswith("-"):  # database images pass options to their server
-        args = (list_images(deployment.project).get(options.service, ""), *args)
+        args = (list_images(prepared.project).get(options.service, ""), *args)
     return bool(find_started_servers(args))
 
 
-def _warn_about_volumes(deployment: Deployment, service: str, manifest: Manifest) -> None:
+def _warn_about_volumes(client: Client, conversion: Conversion, service: str, manifest: Manifest) -> None:
     """Report the coordinator's warnings about the volumes of a one-off task.
 
     The warnings matter for every command, because any script could start a second database server.
     """
     if any("claim" in mount for mount in manifest["spec"].get("volumes", ())):
         manifests = {service: with_unique_name(manifest, "run")}
-        for result in apply_manifests(deployment.client, deployment.conversion, manifests, dry_run=True):
+        for result in apply_manifests(client, conversion, manifests, dry_run=True):
             warn_about_services(
                 {service: [warning for warning in result.warnings if warning.startswith("spec.volumes")]}
             )
 
 
-def _start_dependencies(deployment: Deployment, options: RunOptions, takeover_hook: TakeoverHook) -> None:
-    report_conversion_notes(
-        replace(deployment.conversion, warnings=deployment.project.warnings, warns_about_copies=False)
-    )
-    values = read_values(deployment.conversion.prerequisites)
-    takeover_hook.require_decided(deployment)
-    restore_hostnames(deployment)
-    services = [service for service in deployment.conversion.manifests if service != options.service]
-    review = DeploymentReview(deployment, deployment.desired, services)
-    review.require_no_violation()
-    require_no_docker_writer(deployment)
-    dry_run = deployment.check(without=options.service)
-    values = review.confirm(values, dry_run, assume_yes=options.assume_yes)
-    upload_resources(deployment, values, before_push=review.confirm_after_build)
-    deployment.save_record()
-    dependencies = deployment.desired.exclude(options.service)
-    for service in start_rolled_back_dependencies(deployment, options.service, options.timeout_s):
+def _start_dependencies(invocation: Invocation, prepared: PreparedProject, options: RunOptions) -> PreparedProject:
+    """Review, upload and apply as `up` does, without the service itself. Return the project with its built images."""
+    facts, values, dry_run = _review(invocation, prepared, options)
+    prepared, uploads, reviewed_release = _upload(invocation, prepared, facts, values)
+    save_record(invocation.client, prepared)
+    dependencies = prepared.desired.exclude(options.service)
+    for service in start_rolled_back_dependencies(invocation.client, prepared, options.service, options.timeout_s):
         dependencies = dependencies.exclude(service)
     if dependencies.conversion.manifests:
-        apply_and_start(deployment, dependencies, values, options.timeout_s, dry_run, select_run_images(deployment))
+        submission = Submission(
+            prepared=prepared,
+            desired=dependencies,
+            values=values,
+            dry_run=dry_run,
+            images=select_run_images(invocation.client, prepared.cluster, prepared.conversion),
+            uploads=uploads,
+            reviewed_release=reviewed_release,
+        )
+        applied = apply_submission(invocation, submission)
+        wait_for_services(invocation.client, applied, options.timeout_s)
+    return prepared
+
+
+def _review(
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions
+) -> tuple[SafeguardFacts, Values, dict[str, ApplyResult]]:
+    conversion = prepared.conversion
+    report_conversion_notes(replace(conversion, warnings=prepared.project.warnings, warns_about_copies=False))
+    values = read_values(conversion.prerequisites)
+    require_decided_takeover(invocation.client, prepared)
+    services = [service for service in conversion.manifests if service != options.service]
+    facts = collect_facts(invocation.client, prepared, prepared.desired, services)
+    require_no_violation(facts)
+    require_no_docker_writer(prepared)
+    dry_run = validate_deployment(invocation.client, prepared, without=options.service)
+    values, secrets = check_values(invocation.client, prepared, values)
+    actions = {service: result.action for service, result in dry_run.items()}
+    facts = add_risk_facts(invocation.client, prepared, facts, actions, secrets)
+    confirm_risks(invocation, prepared, facts, dry_run)
+    if not options.assume_yes:
+        confirm_large_copy(invocation, prepared.conversion)
+    return facts, values, dry_run
+
+
+def _upload(
+    invocation: Invocation, prepared: PreparedProject, facts: SafeguardFacts, values: Values
+) -> tuple[PreparedProject, list[PushedArtifact], int | None]:
+    """Return the project with its built images, the uploads, and the newest release that was reviewed."""
+    store_new_values(invocation.client, prepared.cluster, values)
+    with build_project(invocation, prepared) as built:
+        prepared = built.prepared
+        confirm_built_databases(invocation, prepared, facts)
+        reviewed_release = review_concurrent_releases(invocation, prepared, prepared.newest_release)
+        uploads = upload_images(invocation, built, pending=False)
+    uploads += upload_folders(
+        invocation, prepared.cluster, prepared.conversion.prerequisites.folders.values(), pending=False
+    )
+    create_bound_directories(prepared.conversion)
+    inventory = prepared.cluster.inventory
+    if existing := {key: value for key, value in values.items() if inventory.has_value(*key)}:
+        reviewed_release = review_concurrent_releases(invocation, prepared, reviewed_release)
+        store_values(invocation.client, prepared.namespace, existing, inventory)
+    return prepared, uploads, reviewed_release
 
 
 @contextmanager
-def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifest) -> Iterator[Task]:
+def start_one_off(
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest
+) -> Iterator[Task]:
     """Start a temporary workload and yield its task. The task is yielded as soon as it is running or has exited."""
-    client, namespace, manifest = deployment.client, deployment.namespace, with_unique_name(manifest, "run")
+    client, namespace, manifest = invocation.client, invocation.namespace, with_unique_name(manifest, "run")
     name = manifest["metadata"]["name"]
     causes = WaitCauses(options.timeout_s, outlook="repeat the command once you have removed the cause")
 
@@ -227,11 +295,11 @@ def start_one_off(deployment: Deployment, options: RunOptions, manifest: Manifes
         raise_if_blocked(response)
         return False, task, causes.check(response, "; ".join(response.hindrances) or f"{name} is starting")
 
-    with remove_on_exit(client, manifest, deployment.hooks):
-        apply_manifests(client, deployment.conversion, {options.service: manifest}, images=ResolvedImages())
+    with remove_on_exit(client, manifest, invocation.hooks):
+        apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
         task = wait_for(poll, options.timeout_s, f"started: {name}")
         if warning := read_folder_warning(task):
-            warn(describe_kept_files(deployment, warning))
+            warn(describe_kept_files(prepared, warning))
         yield task
 
 

@@ -23,7 +23,6 @@ from cloudless.client.operations.workloads.rollouts import (
     RolloutTarget,
     check_rollout,
     is_only_stopping,
-    poll_rollout,
     warn_about_stopping,
 )
 from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
@@ -230,7 +229,7 @@ class _StartupTracker:
         Return "" once the workload is ready, has completed or has failed.
         """
         generation = self._goals[name].awaited if name in self._goals else 0
-        response = poll_rollout(self.watch, name, generation)
+        response = self.watch.read(name, generation)
         workload, is_first_poll = response.workload, name not in self._seen
         self._seen[name] = workload
         self._responses[name] = response

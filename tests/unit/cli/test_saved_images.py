@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.compose.local_docker import local_images
+from cloudless.client.compose import local_images
 from cloudless.client.operations.artifacts import artifact_push, image_push
 from cloudless.client.operations.artifacts.docker_save import choose_image, read_archive, read_image
 from cloudless.client.operations.artifacts.image_export import (

@@ -25,7 +25,7 @@ from cloudless.cli.options.verbosity import verbose_option
 from cloudless.cli.options.volume_backups import parse_at_ms
 
 if TYPE_CHECKING:
-    from cloudless.client.compose.deployment import ServiceSelection
+    from cloudless.client.compose.deployment.conversion import ServiceSelection
     from cloudless.client.compose.down import DownOptions
     from cloudless.client.transport.sync_client import Client
     from cloudless.core.compose.plan.placement import ServicePlacement
@@ -148,8 +148,8 @@ def dry_run_up(params: Mapping[str, Any]) -> None:
 def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mapping[str, ApplyResult]:
     """Deploy the project with the options of `up`, and print the result."""
     from cloudless.cli.compose.next_steps import describe_next_steps
-    from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
-    from cloudless.client.compose.deployment import Deployment
+    from cloudless.cli.compose.terminal_hooks import TerminalHooks
+    from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.placement.service_nodes import read_placements
     from cloudless.client.compose.releases.previews import open_preview
     from cloudless.client.compose.up import UpOptions, deploy_project
@@ -163,6 +163,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         rollback_on_failure=params["rollback_on_failure"],
         upgrade_data=params["upgrade_data"],
         assume_yes=params["yes"],
+        take_over=params["take_over"],
     )
     choice = get_project_selection()
     if params["with_data"] and not choice.preview:
@@ -176,20 +177,19 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
             open_preview(
                 client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"], at_ms=at_ms
             )
-        deployment = Deployment(client, choice, _select_services(params), TerminalHooks())
-        takeover = DockerTakeoverHook(params["take_over"])
-        results = deploy_project(deployment, up_options, takeover)
-        addresses = _show_results(client, results, read_placements(deployment))
-        click.echo(deployment.stopwatch.summarize(), err=True)
+        invocation, prepared = prepare_deployment(client, choice, _select_services(params), TerminalHooks())
+        results = deploy_project(invocation, prepared, up_options)
+        addresses = _show_results(client, results, read_placements(client, prepared))
+        click.echo(invocation.stopwatch.summarize(), err=True)
         if with_next_steps:
-            for line in ("", *describe_next_steps(deployment, addresses)):
+            for line in ("", *describe_next_steps(client, prepared, addresses)):
                 click.echo(line, err=True)
-        warn_about_maintenance(client, deployment.namespace)
+        warn_about_maintenance(client, invocation.namespace)
     return results
 
 
 def _select_services(params: Mapping[str, Any]) -> ServiceSelection:
-    from cloudless.client.compose.deployment import ServiceSelection
+    from cloudless.client.compose.deployment.conversion import ServiceSelection
 
     return ServiceSelection(
         services=params["services"],
@@ -267,20 +267,22 @@ def show_plan(params: Mapping[str, Any]) -> bool:
     """Print the plan, and return whether there are or may be changes."""
     from cloudless.cli.commands.workload.plan import show_plans
     from cloudless.cli.compose.output_formats import format_placements, to_placement_document
-    from cloudless.cli.compose.terminal_hooks import DockerTakeoverHook, TerminalHooks
+    from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.client.compose.conversion_notes import warn_about_services
-    from cloudless.client.compose.deployment import Deployment
+    from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.dry_run import dry_run_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
 
     with current().client() as client:
-        deployment = Deployment(client, get_project_selection(), _select_services(params), TerminalHooks())
+        invocation, prepared = prepare_deployment(
+            client, get_project_selection(), _select_services(params), TerminalHooks()
+        )
         steps, workload_plans, port_conflict = dry_run_deployment(
-            deployment,
-            DockerTakeoverHook(),
+            invocation,
+            prepared,
             remove_orphans=params.get("remove_orphans", False),
         )
-        placements = predict_placements(deployment, workload_plans)
+        placements = predict_placements(client, prepared, workload_plans)
     is_for_programs = current().output in ("json", "yaml", "name")
     for line in () if is_for_programs else format_placements(placements):
         click.echo(line, err=True)
@@ -291,7 +293,7 @@ def show_plan(params: Mapping[str, Any]) -> bool:
             workload_plan.action == "created" and current().output == "table"
         ):  # The fields would only repeat the Compose file.
             del workload_plan.fields[:]
-    manifests = deployment.conversion.manifests
+    manifests = prepared.conversion.manifests
     if not is_for_programs:
         warn_about_services({workload_plan.name: workload_plan.warnings for workload_plan in workload_plans})
         for workload_plan in workload_plans:
@@ -362,16 +364,15 @@ def down(services: tuple[str, ...], volumes: bool, purge: bool, **params: Any) -
 
 
 def _hand_back(options: DownOptions) -> None:
-    from cloudless.cli.compose.takeover_lock import lock_project
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.cli.output.formats import show_done
-    from cloudless.client.compose.deployment import Deployment, ServiceSelection
-    from cloudless.client.compose.hand_back.operation import hand_back_project
+    from cloudless.client.compose.deployment.conversion import ServiceSelection
+    from cloudless.client.compose.deployment.preparation import prepare_deployment
+    from cloudless.client.compose.migration.hand_back.operation import hand_back_project
 
     with current().client() as client:
-        deployment = Deployment(client, get_project_selection(), ServiceSelection(), TerminalHooks())
-        with lock_project(deployment.project.name):
-            results = hand_back_project(deployment, options)
+        invocation, prepared = prepare_deployment(client, get_project_selection(), ServiceSelection(), TerminalHooks())
+        results = hand_back_project(invocation, prepared, options)
     for kind, name in results:
         result = "handed back" if kind == "volume" else "removed"
         show_done(current(), kind, name, f"would be {result}" if options.dry_run else result)

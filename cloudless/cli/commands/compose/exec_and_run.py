@@ -112,7 +112,8 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params:
     """
     from cloudless.cli.compose.run import run_once
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
-    from cloudless.client.compose.deployment import Deployment, ServiceSelection
+    from cloudless.client.compose.deployment.conversion import ServiceSelection
+    from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.run import RunOptions
 
     request = ServiceSelection(
@@ -135,8 +136,8 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params:
         assume_yes=params["yes"],
     )
     with current().client() as client:
-        deployment = Deployment(client, get_project_selection(), request, TerminalHooks())
-        ctx.exit(run_once(deployment, call, interactive=params["interactive"], terminal=not params["no_tty"]))
+        invocation, prepared = prepare_deployment(client, get_project_selection(), request, TerminalHooks())
+        ctx.exit(run_once(invocation, prepared, call, interactive=params["interactive"], terminal=not params["no_tty"]))
 
 
 def _strip_separator(command: tuple[str, ...]) -> tuple[str, ...]:

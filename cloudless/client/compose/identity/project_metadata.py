@@ -2,9 +2,7 @@
 that it was deployed from.
 
 The record is stored as a config in the project's namespace. It therefore outlives `down`, and changing it does not
-restart any task. Projects that were deployed before 0.4 have no record until their next `up` or `down`.
-
-Older CLIs read and write this config (`compose.project`) to protect volumes, so no other record duplicates it.
+restart any task. A stored project may have no record until its next `up` or `down`.
 
 If the project uses bind mounts, the record also contains the node and the directory of the mounted checkout, against
 which all clients and previews resolve local paths. That entry is written before the first apply with bind mounts, and

@@ -8,8 +8,7 @@ from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.identity.source_location import detect_origin
 from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.project_options import ProjectOptions
-from cloudless.client.compose.releases.history import read_history, read_source
-from cloudless.client.operations.feature_level import fetch_feature_level
+from cloudless.client.compose.releases.history import list_releases, read_source
 from cloudless.client.transport.rpc_catalog import WHO_AM_I
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import strip_slot
@@ -97,7 +96,7 @@ def _is_fresh_checkout(
         return True
     if not origin.path or all(origin.path != known.path for known in record.origins):
         return False
-    releases = read_history(client, namespace, fetch_feature_level(client)).releases
+    releases = list_releases(client, namespace)
     return any(shares_history(project.directory, read_source(release)) for release in releases[:1])
 
 
@@ -113,6 +112,6 @@ def _find_mismatch(
     if not record.origins:
         images = {name: shorten_image(workload.record.spec.image) for name, workload in deployed.services.items()}
         return find_unrecorded_mismatch(list_images(project), images)
-    # A client older than 0.4 may have removed services without updating the record.
+    # The record may still list services that have been removed.
     images = {name: image for name, image in record.images.items() if name in (deployed.services or record.images)}
     return find_mismatch(detect_origin(client, project.directory), list_images(project), record.origins, images)

@@ -10,74 +10,71 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
-from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.placement.cluster_facts import select_active
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
+from cloudless.client.compose.placement.conversion_facts import select_active
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.progress import warn
-from cloudless.core import feature_gates
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.builds import group_builds
 from cloudless.core.compose.plan.inventory import strip_missing_references
-from cloudless.core.compose.plan.manifests import Manifest, list_values
+from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.plan.placement import ServicePlacement, build_placements, describe_separations
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload, Task
 
 
-def read_placements(deployment: Deployment) -> dict[str, ServicePlacement]:
+def read_placements(client: Client, prepared: PreparedProject) -> dict[str, ServicePlacement]:
     """Return where the selected services run. A service that has exited is reported with the node of its last task."""
-    tasks = list_tasks(deployment.client, deployment.namespace)
-    names = _map_workload_names(deployment.full_conversion)
+    tasks = list_tasks(client, prepared.namespace)
+    names = _map_workload_names(prepared.full_conversion)
     nodes = {service: _list_nodes(select_active(tasks, name)) for service, name in names.items()}
-    volumes = list_volumes(deployment.client, deployment.namespace)
-    _warn_about_separations(deployment, nodes, volumes)
+    volumes = list_volumes(client, prepared.namespace)
+    _warn_about_separations(prepared.full_conversion, nodes, volumes)
     last_nodes = {task.desired.workload: [task.desired.node_id] for task in tasks}
     nodes = {service: nodes[service] or last_nodes.get(name, []) for service, name in names.items()}
-    reasons = deployment.explain_placements(_map_volume_nodes(volumes))
-    return build_placements(replace(deployment.conversion, placement_reasons=reasons), nodes)
+    reasons = prepared.explain_placements(_map_volume_nodes(volumes))
+    return build_placements(replace(prepared.conversion, placement_reasons=reasons), nodes)
 
 
-def predict_placements(deployment: Deployment, planned: Sequence[PlannedWorkload]) -> dict[str, ServicePlacement]:
+def predict_placements(
+    client: Client, prepared: PreparedProject, planned: Sequence[PlannedWorkload]
+) -> dict[str, ServicePlacement]:
     """Return where the selected services would run, given the current load of the nodes."""
-    nodes = _predict_service_nodes(deployment, planned)
-    _warn_about_separations(deployment, nodes, deployment.volumes)
-    return build_placements(deployment.conversion, nodes)
+    nodes = _predict_service_nodes(client, prepared, planned)
+    _warn_about_separations(prepared.full_conversion, nodes, prepared.cluster.volumes)
+    return build_placements(prepared.conversion, nodes)
 
 
-def predict_image_nodes(deployment: Deployment, image: str) -> list[str]:
+def predict_image_nodes(client: Client, prepared: PreparedProject, image: str) -> list[str]:
     """Return the nodes that would run an image under any name from the same build, or none if the plan fails."""
-    groups = ({normalize_image(build.image) for build in group} for group in group_builds(deployment.builds))
+    groups = ({normalize_image(build.image) for build in group} for group in group_builds(prepared.builds))
     names = next((group for group in groups if image in group), {image})
-    manifests = deployment.conversion.manifests
+    manifests = prepared.conversion.manifests
     services = [service for service in manifests if normalize_image(manifests[service]["spec"]["image"]) in names]
     with suppress(CloudlessError):
-        nodes = _predict_service_nodes(deployment, None)
+        nodes = _predict_service_nodes(client, prepared, None)
         return sorted({node_id for service in services for node_id in nodes[service]})
     return []
 
 
-def build_placement_manifests(deployment: Deployment) -> Mapping[str, Manifest]:
-    """Return the manifests for a plan with `skip_waits`. Older coordinators place only services without `after`."""
-    manifests = strip_missing_references(deployment.conversion, deployment.inventory)
-    if not deployment.supports(feature_gates.PROJECT_SPREADING):
-        for manifest in manifests.values():
-            manifest["spec"].pop("after", None)
-    return manifests
-
-
-def _predict_service_nodes(deployment: Deployment, planned: Sequence[PlannedWorkload] | None) -> dict[str, list[str]]:
-    dependencies = (manifest["spec"].get("after") for manifest in deployment.conversion.manifests.values())
+def _predict_service_nodes(
+    client: Client, prepared: PreparedProject, planned: Sequence[PlannedWorkload] | None
+) -> dict[str, list[str]]:
+    dependencies = (manifest["spec"].get("after") for manifest in prepared.conversion.manifests.values())
     if planned is None or any(dependencies):
-        planned = plan_with_free_ports(deployment, build_placement_manifests(deployment), skip_waits=True)[1]
+        manifests = strip_missing_references(prepared.conversion, prepared.cluster.inventory)
+        planned = plan_with_free_ports(client, prepared.conversion, manifests, skip_waits=True)[1]
     plans = {plan.name: plan for plan in planned}
-    tasks = list_tasks(deployment.client, deployment.namespace)
+    tasks = list_tasks(client, prepared.namespace)
     nodes = {
         service: _predict_nodes(select_active(tasks, name), plans.get(name, PlannedWorkload()))
-        for service, name in _map_workload_names(deployment.full_conversion).items()
+        for service, name in _map_workload_names(prepared.full_conversion).items()
     }
-    _follow_new_claims(deployment, nodes)
+    _follow_new_claims(prepared.cluster, prepared.conversion, nodes)
     return nodes
 
 
@@ -90,20 +87,20 @@ def _predict_nodes(tasks: Sequence[Task], plan: PlannedWorkload) -> list[str]:
     return sorted({*staying, *(start.node_id for start in plan.starts)})
 
 
-def _follow_new_claims(deployment: Deployment, nodes: dict[str, list[str]]) -> None:
+def _follow_new_claims(cluster: ClusterFacts, conversion: Conversion, nodes: dict[str, list[str]]) -> None:
     """Correct the nodes of services that share a new volume. A plan places each of them as if it created the volume."""
     creators: dict[str, list[str]] = {}
-    for service, manifest in deployment.conversion.manifests.items():
-        claims = [claim for claim in list_values([manifest], "volumes", "claim") if claim not in deployment.volumes]
+    for service, manifest in conversion.manifests.items():
+        claims = [claim for claim in list_values([manifest], "volumes", "claim") if claim not in cluster.volumes]
         if claims and nodes[service]:
             nodes[service] = next((creators[claim] for claim in claims if claim in creators), nodes[service][:1])
             creators.update(dict.fromkeys(claims, nodes[service]))
 
 
 def _warn_about_separations(
-    deployment: Deployment, nodes: Mapping[str, Sequence[str]], volumes: Mapping[str, PersistentVolume]
+    full_conversion: Conversion, nodes: Mapping[str, Sequence[str]], volumes: Mapping[str, PersistentVolume]
 ) -> None:
-    for warning in describe_separations(deployment.full_conversion, nodes, _map_volume_nodes(volumes)):
+    for warning in describe_separations(full_conversion, nodes, _map_volume_nodes(volumes)):
         warn(warning)
 
 

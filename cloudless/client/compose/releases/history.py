@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 
 from cloudless.client.compose.deployed_project import read_deployed_project
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.model import ReleaseSource
-from cloudless.core.versions import has_reached
-from cloudless.errors import CloudlessError, Conflict, MethodNotAllowed, RolloutFailed, StoreTimeout
+from cloudless.errors import CloudlessError, Conflict, RolloutFailed, StoreTimeout
 from cloudless.rpc import codec
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.objects_pb2 import RELEASE_STATUS_HEALTHY, ReleaseSummary, ServiceChange
@@ -21,15 +18,12 @@ from cloudless.rpc.v1.release_pb2 import DeleteReleasesRequest, ListReleasesRequ
 
 
 def list_releases(client: Client, namespace: str, *, read: ReadOptions | None = None) -> list[ReleaseSummary]:
-    """Return the releases of the project in a namespace, newest first. Raises Conflict below feature level 0.6."""
-    with require_release_support():
-        return list(client.call(LIST_RELEASES, ListReleasesRequest(read=read, namespace=namespace)).releases)
+    """Return the releases of the project in a namespace, newest first."""
+    return list(client.call(LIST_RELEASES, ListReleasesRequest(read=read, namespace=namespace)).releases)
 
 
-def read_history(client: Client, namespace: str, feature_level: str) -> ListReleasesResponse:
-    """Return the releases and the defaults of a project, or an empty response if the cluster has no safe releases."""
-    if not has_reached(feature_level, feature_gates.SAFE_RELEASES):
-        return ListReleasesResponse()
+def read_history(client: Client, namespace: str) -> ListReleasesResponse:
+    """Return the releases of a project, and the services that they have removed."""
     return client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace, with_removed_services=True))
 
 
@@ -62,7 +56,7 @@ def list_reverted_images(history: ListReleasesResponse, *, with_manual: bool = F
 
 def delete_releases(client: Client, namespace: str) -> int:
     """Delete the releases of a project that has no services left, and return their number."""
-    with suppress(MethodNotAllowed, Conflict):  # The cluster stores no releases, or the project still has services.
+    with suppress(Conflict):  # The project still has services.
         return int(client.call(DELETE_RELEASES, DeleteReleasesRequest(namespace=namespace)).deleted)
     return 0
 
@@ -70,10 +64,6 @@ def delete_releases(client: Client, namespace: str) -> int:
 def describe_change(change: ServiceChange) -> str:
     fields = f": {', '.join(change.fields)}" if change.fields else ""
     return f"{change.service} {change.action}{fields}"
-
-
-def require_release_support() -> AbstractContextManager[None]:
-    return require_version("0.6", "use the releases of a Compose project", Conflict)
 
 
 @contextmanager

@@ -8,79 +8,50 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.pull import pull_images, resolve_images
 from cloudless.client.compose.service_tasks.inspection import list_service_images
-from cloudless.client.progress import report, warn
-from cloudless.core import feature_gates
+from cloudless.client.progress import report
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.errors import RolloutFailed
 from cloudless.rpc.v1.workload_pb2 import ResolvedImages
-
-_PULL_POLICIES = {"missing": "IF_NOT_PRESENT", "never": "NEVER"}
 
 
 class SelectedImages(NamedTuple):
     """`outdated_services` have no digest, so they must be recreated to run the image that was pulled."""
 
-    resolved: ResolvedImages | None
+    resolved: ResolvedImages
     outdated_services: list[str]
 
 
-def select_images(deployment: Deployment, timeout_s: float) -> SelectedImages:
+def select_images(invocation: Invocation, prepared: PreparedProject, timeout_s: float) -> SelectedImages:
     """Raises ImageMissing if `--pull always` fails, and RolloutFailed if a service could not start with its image."""
-    client, conversion, pull = deployment.client, deployment.conversion, deployment.selection.pull
-    outdated, pending = [], deployment.supports(feature_gates.PENDING_UPLOADS)
+    client, conversion, pull = invocation.client, prepared.conversion, prepared.selection.pull
+    outdated = []
     if pull == "always":
-        pulled = pull_images(client, conversion, timeout_s, deployment.hooks, pending=pending)
-        outdated = _list_outdated(deployment, pulled)
-    if not deployment.supports(feature_gates.REGISTRY_DIGESTS):
-        _warn_about_pull_policies(deployment)
-        return SelectedImages(None, outdated)
-    is_recorded = pull == "always" and not pending
+        pulled = pull_images(client, conversion, timeout_s, invocation.hooks, pending=True)
+        outdated = _list_outdated(invocation.client, prepared.cluster, pulled)
     manifests = conversion.manifests.values()
-    response = resolve_images(
-        client, conversion, deployment.inventory, manifests, "missing" if is_recorded else pull, pending=pending
-    )
+    response = resolve_images(client, conversion, prepared.cluster.inventory, manifests, pull, pending=True)
     if response.errors:
         hint = "no service was changed; check the image in its registry, or use `--pull missing` to pull only new tags"
         raise RolloutFailed("\n".join(response.errors), hint=hint)
     return SelectedImages(response.images, outdated)
 
 
-def select_run_images(deployment: Deployment) -> ResolvedImages | None:
+def select_run_images(client: Client, cluster: ClusterFacts, conversion: Conversion) -> ResolvedImages:
     """Resolve only new tags, because `compose run` must not update its dependencies. Errors appear at their start."""
-    if not deployment.supports(feature_gates.REGISTRY_DIGESTS):
-        return None
-    conversion = deployment.conversion
-    return resolve_images(
-        deployment.client, conversion, deployment.inventory, conversion.manifests.values(), "missing"
-    ).images
+    return resolve_images(client, conversion, cluster.inventory, conversion.manifests.values(), "missing").images
 
 
-def _list_outdated(deployment: Deployment, pulled: list[str]) -> list[str]:
-    workloads = (workload for service, workload in deployment.deployed.services.items() if service in pulled)
+def _list_outdated(client: Client, cluster: ClusterFacts, pulled: list[str]) -> list[str]:
+    workloads = (workload for service, workload in cluster.deployed.services.items() if service in pulled)
     unpinned = [workload for workload in workloads if not workload.record.spec.registry_digest]
-    images = list_service_images(deployment.client, unpinned)
+    images = list_service_images(client, unpinned)
     outdated = {image.service: image.name for image in images if image.details.is_outdated}
     for service, image in outdated.items():
         report(f"{service}: image {image} has changed")
     return list(outdated)
-
-
-def _warn_about_pull_policies(deployment: Deployment) -> None:
-    """Warn about the services whose pull policy differs from `--pull missing` or `--pull never`."""
-    value, conversion = deployment.selection.pull, deployment.conversion
-    if value not in _PULL_POLICIES:
-        return
-    services = [
-        service
-        for service, manifest in conversion.manifests.items()
-        if service not in conversion.prerequisites.builds
-        and "image" in manifest["spec"]
-        and manifest["spec"].get("imagePullPolicy", "IF_NOT_PRESENT") != _PULL_POLICIES[value]
-    ]
-    if services:
-        warn(
-            f"`--pull {value}` has no effect on service {', '.join(services)}, because nodes apply the service's pull "
-            f"policy whenever a task starts; set `pull_policy: {value}` in the Compose file instead"
-        )

@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 
 from cloudless.adapters.http.page_probe import PageProbe
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.image_platforms import parse_specs
 from cloudless.client.compose.observation import read_observed_project
 from cloudless.client.operations.port_forward import RemotePort, forward_connection
@@ -26,15 +26,15 @@ from cloudless.errors import CloudlessError
 _LOOPBACK = ("127.0.0.1", 0)
 
 
-def warn_about_production_links(deployment: Deployment, preview: PreviewRecord) -> None:
-    production = _list_production_hosts(deployment, preview)
-    for service, spec in parse_specs(deployment.conversion).items():
-        workload = deployment.conversion.manifests[service]["metadata"]["name"]
+def warn_about_production_links(client: Client, prepared: PreparedProject, preview: PreviewRecord) -> None:
+    production = _list_production_hosts(client, prepared, preview)
+    for service, spec in parse_specs(prepared.conversion).items():
+        workload = prepared.conversion.manifests[service]["metadata"]["name"]
         for route in spec.service.routes:
             if not spec.replicas or route.redirect or route.protocol is RouteProtocol.GRPC:
                 continue
-            remote = RemotePort(deployment.namespace, workload, None, route.port)
-            linked = _read_linked_hosts(deployment.client, remote, route)
+            remote = RemotePort(prepared.namespace, workload, None, route.port)
+            linked = _read_linked_hosts(client, remote, route)
             if hosts := sorted(host for host in linked if _matches(host, production) and not preview.owns_host(host)):
                 warn(
                     f"the home page of {route.hosts[0]} sends visitors to production ({', '.join(hosts)}), where they "
@@ -43,10 +43,10 @@ def warn_about_production_links(deployment: Deployment, preview: PreviewRecord) 
                 )
 
 
-def _list_production_hosts(deployment: Deployment, preview: PreviewRecord) -> set[str]:
-    specs = list(parse_specs(convert(deployment.project, DeploymentFacts())).values())
+def _list_production_hosts(client: Client, prepared: PreparedProject, preview: PreviewRecord) -> set[str]:
+    specs = list(parse_specs(convert(prepared.project, DeploymentFacts())).values())
     with suppress(CloudlessError):  # A credential for previews cannot read the project.
-        deployed = read_observed_project(deployment.client, preview.project)
+        deployed = read_observed_project(client, preview.project)
         specs += [workload.record.spec for workload in deployed.services.values()]
     return {host for spec in specs for route in spec.service.routes for host in route.hosts}
 

@@ -13,12 +13,10 @@ from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.safeguards.database_changes import request_database_check
 from cloudless.client.compose.safeguards.risk_review import RiskReview
-from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.workloads.risks import read_risk
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.compose.plan.steps import StartupPlan
 from cloudless.core.compose.safeguards.risk import Risk
 from cloudless.errors import RolloutFailed
@@ -32,9 +30,6 @@ def follow_releases(
     client: Client, deployed: DeployedProject, services: Sequence[str], review: RiskReview, timeout_s: float
 ) -> Iterator[None]:
     """Raise RolloutFailed if a pushed image fits no node, or if a release from the `with` block is rolled back."""
-    if not has_feature_level(client, feature_gates.REGISTRY_DIGESTS):
-        yield
-        return
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)
     records = [workload.record for name, workload in deployed.services.items() if not services or name in services]
     _pull_tags(client, records)

@@ -5,19 +5,12 @@ The coordinator plans and commits the rollback. This module previews the plan, r
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.hooks import Hooks
-from cloudless.client.compose.releases.history import (
-    describe_change,
-    get_newest_number,
-    list_releases,
-    require_release_support,
-)
+from cloudless.client.compose.releases.history import describe_change, get_newest_number, list_releases
 from cloudless.client.compose.releases.release_wait import wait_for_project
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import wait_until_removed
@@ -35,9 +28,6 @@ from cloudless.errors import CloudlessError, RolloutFailed, UserError
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
 from cloudless.rpc.v1.objects_pb2 import AUTO_ROLLBACK_STATE_SKIPPED
 from cloudless.rpc.v1.release_pb2 import FolderChange, RestoreReleaseRequest, RestoreReleaseResponse
-
-if TYPE_CHECKING:
-    from cloudless.client.compose.deployment import Deployment
 
 _REMEDY = "to avoid this, select another release with --to, or revert your files and run `cloudless up`"
 _INSPECT_TIMEOUT_S = 60.0
@@ -70,8 +60,7 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
         run_jobs=options.run_jobs,
         dry_run=True,
     )
-    with require_release_support():
-        preview = client.call(RESTORE_RELEASE, request)
+    preview = client.call(RESTORE_RELEASE, request)
     # A release that is deployed during the confirmation must not be reverted unseen.
     request.number, request.if_newest_number = preview.restored_number, preview.replaced_number
     kept_folders = _select_folders(client, request, preview.folder_changes)
@@ -91,41 +80,36 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
     return result
 
 
-@contextmanager
-def roll_back_on_failure(deployment: Deployment, timeout_s: float) -> Iterator[None]:
-    """Roll back the release that the deployment creates if the `with` block raises RolloutFailed, and re-raise it.
+def roll_back_failure(client: Client, namespace: str, release: int, failure: RolloutFailed, timeout_s: float) -> None:
+    """Roll back the release that this command has created, and put the result in the hint of its `failure`.
 
     A release from another command is never rolled back, and neither is a release that needs a confirmation.
     """
+    if not release:
+        report("nothing is rolled back, because this command did not create a release")
+        return
+    if _is_left_to_cluster(client, namespace, release):
+        return
+    options = RollbackOptions(timeout_s=timeout_s, if_newest_release=release)
     try:
-        yield
-    except RolloutFailed as failure:
-        if not (release := deployment.release):
-            report("nothing is rolled back, because this command did not create a release")
-            raise
-        options = RollbackOptions(timeout_s=timeout_s, if_newest_release=release)
-        if _is_left_to_cluster(deployment):
-            raise
-        try:
-            result = roll_back_project(deployment.client, deployment.namespace, options, Hooks())
-        except UserError as error:
-            warn(f"release {release} was not rolled back: {error.message}")
-        except CloudlessError as error:
-            warn(f"the rollback of release {release} did not complete: {error.message}")
-            failure.hint = "run `cloudless compose history` and `cloudless compose ps` to check the project"
-        else:
-            failure.hint = f"release {release} was rolled back, and release {result.restored_number} is running again"
-        raise
+        result = roll_back_project(client, namespace, options, Hooks())
+    except UserError as error:
+        warn(f"release {release} was not rolled back: {error.message}")
+    except CloudlessError as error:
+        warn(f"the rollback of release {release} did not complete: {error.message}")
+        failure.hint = "run `cloudless compose history` and `cloudless compose ps` to check the project"
+    else:
+        failure.hint = f"release {release} was rolled back, and release {result.restored_number} is running again"
 
 
-def _is_left_to_cluster(deployment: Deployment) -> bool:
+def _is_left_to_cluster(client: Client, namespace: str, release: int) -> bool:
     """A release that the leader monitors is rolled back only if the leader has skipped it and no data is at risk."""
     try:
-        releases = list_releases(deployment.client, deployment.namespace)
+        releases = list_releases(client, namespace)
     except CloudlessError as error:
-        warn(f"cannot check whether release {deployment.release} was rolled back: {error.message}")
+        warn(f"cannot check whether release {release} was rolled back: {error.message}")
         return True
-    rollback = next((entry.auto_rollback for entry in releases if entry.number == deployment.release), None)
+    rollback = next((entry.auto_rollback for entry in releases if entry.number == release), None)
     if rollback is None or not rollback.target_number:
         return False
     return rollback.state != AUTO_ROLLBACK_STATE_SKIPPED or bool(rollback.protections) or not rollback.failed_workload

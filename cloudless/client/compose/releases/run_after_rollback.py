@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.releases.history import list_reverted_images
 from cloudless.client.compose.service_startup import start_services
 from cloudless.client.progress import report, warn
@@ -15,21 +16,23 @@ from cloudless.core.orchestration.revisions import RESTARTED, UNFINISHED
 from cloudless.rpc.v1.workload_pb2 import ListRevisionsRequest
 
 
-def start_rolled_back_dependencies(deployment: Deployment, service: str, timeout_s: float) -> list[str]:
+def start_rolled_back_dependencies(
+    client: Client, prepared: PreparedProject, service: str, timeout_s: float
+) -> list[str]:
     """Start the rolled-back dependencies as they are deployed. Return them and their own dependencies."""
-    candidates = deployment.conversion.manifests.keys() - _list_requested_builds(deployment) - {service}
-    services = [name for name in _map_rolled_back(deployment) if name in candidates]
+    candidates = prepared.conversion.manifests.keys() - _list_requested_builds(prepared) - {service}
+    services = [name for name in _map_rolled_back(client, prepared.cluster) if name in candidates]
     if not services:
         return []
     report(f"note: service {', '.join(services)} was rolled back, and keeps its version until the next `up`")
-    return start_services(deployment.client, deployment.deployed, services, timeout_s)
+    return start_services(client, prepared.cluster.deployed, services, timeout_s)
 
 
-def keep_restored_image(deployment: Deployment, service: str, one_off: Manifest) -> None:
+def keep_restored_image(client: Client, prepared: PreparedProject, service: str, one_off: Manifest) -> None:
     """Give a one-off task the restored version of its tag. Another tag is kept, because it may contain the fix."""
-    if service in _list_requested_builds(deployment):
+    if service in _list_requested_builds(prepared):
         return
-    rolled_back = _map_rolled_back(deployment)
+    rolled_back = _map_rolled_back(client, prepared.cluster)
     image = one_off["spec"].get("image", "")
     candidates = [rolled_back[service]] if service in rolled_back else rolled_back.values()
     if record := next((record for record in candidates if record.spec.image == image), None):
@@ -43,21 +46,21 @@ def keep_restored_image(deployment: Deployment, service: str, one_off: Manifest)
         )
 
 
-def _list_requested_builds(deployment: Deployment) -> set[str]:
-    return {build.service for build in deployment.builds} if deployment.selection.build else set()
+def _list_requested_builds(prepared: PreparedProject) -> set[str]:
+    return {build.service for build in prepared.builds} if prepared.selection.build else set()
 
 
-def _map_rolled_back(deployment: Deployment) -> dict[str, WorkloadRecord]:
+def _map_rolled_back(client: Client, cluster: ClusterFacts) -> dict[str, WorkloadRecord]:
     """Return the services whose latest change, or latest change of the image, was a rollback."""
     reverted: set[str] = set()
-    for release in reversed(deployment.history.releases):
+    for release in reversed(cluster.history.releases):
         changed = {change.service for change in release.changes}
         reverted = reverted | changed if release.restored_number else reverted - changed
-    reverted |= list_reverted_images(deployment.history, with_manual=True)
+    reverted |= list_reverted_images(cluster.history, with_manual=True)
     return {
         service: workload.record
-        for service, workload in deployment.observed.services.items()
-        if service in reverted or _has_restored_template(deployment.client, workload.record)
+        for service, workload in cluster.observed.services.items()
+        if service in reverted or _has_restored_template(client, workload.record)
     }
 
 

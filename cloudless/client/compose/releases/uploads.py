@@ -1,16 +1,19 @@
-"""Build and upload the resources of a release.
+"""Build and upload the images, folders, secrets and configs of a project.
 
-From feature level 0.14, the uploads stay pending until the apply selects them (`core.compose.releases.uploads`). Below
-that level, they become the newest versions immediately, and are repeated if another deployment replaces them.
+The uploads of `up` stay pending until its apply selects them (`core.compose.releases.uploads`), so an abandoned command
+has no effect. The uploads of `compose run` become the newest versions immediately.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
 
-from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.placement.bound_directories import create_bound_directories
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,
@@ -22,154 +25,119 @@ from cloudless.client.compose.project_resources import (
     store_values,
     warn_about_unavailable_images,
 )
-from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
-from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, list_pushed
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
+from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport.rpc_catalog import SET_CONFIG, SET_SECRET
-from cloudless.core import feature_gates
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
-from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.common_pb2 import Upload
 from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetConfigResponse, SetSecretRequest, SetSecretResponse
 
-_RETRIES_MAX = 3
-_Result = TypeVar("_Result")
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BuiltProject:
+    """A project whose images are ready for the upload. `prepared` includes the ports that the new images expose.
 
-def upload_resources(
-    deployment: Deployment,
-    values: Values,
-    later: Collection[str] = (),
-    list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
-    before_push: Callable[[], object] = lambda: None,
-    *,
-    is_release: bool = False,
-) -> None:
-    """Build the project's images, and upload its images, mounted directories, secrets and configs to the cluster.
-
-    The folders listed in `later` are skipped. The ports that newly built images expose may change the manifests.
-    `before_push` runs after the builds, and again before existing secrets and configs are replaced. With
-    `is_release`, the uploads stay pending, and the caller must select them in an apply.
+    `images` has all images to push, of which `built` were built by this command.
     """
-    client, namespace = deployment.client, deployment.namespace
-    pending = is_release and deployment.supports(feature_gates.PENDING_UPLOADS)
-    # No workload uses the new values yet, so store them first. If the cluster rejects them, the error is reported
-    # before the build, which may also fail.
-    new = {key: value for key, value in values.items() if not deployment.inventory.has_value(*key)}
-    store_values(client, namespace, new, deployment.inventory)
-    images = _build_and_push_images(deployment, list_task_nodes, before_push, pending=pending)
-    folders = [folder for name, folder in deployment.conversion.prerequisites.folders.items() if name not in later]
-    with deployment.stopwatch.measure("push"):
-        report_shadowed_images(deployment.conversion, deployment.inventory, images)
-        warn_about_unavailable_images(deployment.conversion, deployment.inventory, images)
-        deployment.uploads += push_folders(client, namespace, folders, deployment.inventory, pending=pending)
-    create_bound_directories(deployment.conversion)
-    existing = {key: value for key, value in values.items() if key not in new}
-    if existing and not pending:
-        before_push()
-        store_values(client, namespace, existing, deployment.inventory)
+
+    prepared: PreparedProject
+    images: Sequence[str]
+    built: Sequence[str]
+    pusher: ImagePusher
 
 
-def upload_folders(deployment: Deployment, folders: Iterable[Folder]) -> None:
-    client, namespace = deployment.client, deployment.namespace
-    pending = deployment.supports(feature_gates.PENDING_UPLOADS)
-    with deployment.stopwatch.measure("push"):
-        deployment.uploads += push_folders(client, namespace, folders, deployment.inventory, pending=pending)
+def store_new_values(client: Client, cluster: ClusterFacts, values: Values) -> None:
+    """Store the secrets and configs that do not exist yet, and that no workload can therefore use."""
+    new = {key: value for key, value in values.items() if not cluster.inventory.has_value(*key)}
+    store_values(client, cluster.namespace, new, cluster.inventory)
 
 
-def upload_values(deployment: Deployment, values: Values) -> list[Upload]:
-    """Store the changed secrets and configs as pending versions. Below feature level 0.14, they are already stored."""
+@contextmanager
+def build_project(
+    invocation: Invocation,
+    prepared: PreparedProject,
+    list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
+) -> Iterator[BuiltProject]:
+    """Build the images and export each during the next build. The `with` block uploads them.
+
+    It runs only after all builds and platform checks have succeeded. Otherwise, a later `up` without `--build` would
+    deploy a mix of old and new images.
+    """
+    client, inventory = invocation.client, prepared.cluster.inventory
+    report_lost_images(prepared.builds, inventory)
+    platforms = prepared.read_platforms()
+    builds = platforms.add_to_builds(prepared.builds)
+    with (
+        reuse_inspections(),
+        invocation.hooks.clean_up_before_termination(),
+        platforms.create_pusher(client, list_task_nodes) as pusher,
+    ):
+        with invocation.stopwatch.measure("build"):
+            built = build_images(builds, prepared.project.variables, invocation.hooks, (), pusher.start_export)
+        if built:
+            prepared = prepared.with_built_images()
+        with invocation.stopwatch.measure("push"):
+            pusher.wait_for_exports()
+            images = (*built, *list_images_to_push(prepared.conversion, inventory, built))
+            platforms.check_pushed(client, prepared.conversion.manifests, replaced=images)
+            platforms.check_local(pusher, images)
+        yield BuiltProject(prepared=prepared, images=images, built=built, pusher=pusher)
+
+
+def upload_images(invocation: Invocation, project: BuiltProject, *, pending: bool) -> list[PushedArtifact]:
+    conversion, inventory = project.prepared.conversion, project.prepared.cluster.inventory
+    with invocation.stopwatch.measure("push"):
+        uploads = push_images(project.pusher, project.images, project.built, pending=pending)
+        report_shadowed_images(conversion, inventory, project.images)
+        warn_about_unavailable_images(conversion, inventory, project.images)
+    return uploads
+
+
+def upload_folders(
+    invocation: Invocation, cluster: ClusterFacts, folders: Iterable[Folder], *, pending: bool
+) -> list[PushedArtifact]:
+    with invocation.stopwatch.measure("push"):
+        return push_folders(invocation.client, invocation.namespace, folders, cluster.inventory, pending=pending)
+
+
+def upload_values(client: Client, namespace: str, values: Values) -> list[Upload]:
+    """Store the changed secrets and configs as pending versions."""
     uploads = []
-    for (kind, name), value in values.items() if deployment.supports(feature_gates.PENDING_UPLOADS) else ():
-        fields: dict[str, Any] = {"namespace": deployment.namespace, "name": name, "value": value}
+    for (kind, name), value in values.items():
+        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": value}
         fields |= {"no_rollout": True, "pending": True}
         response: SetSecretResponse | SetConfigResponse
         if kind is Kind.SECRET:
-            response = deployment.client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
+            response = client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
         else:
-            response = deployment.client.call(SET_CONFIG, SetConfigRequest(**fields))
+            response = client.call(SET_CONFIG, SetConfigRequest(**fields))
         if response.pending:
             uploads.append(Upload(kind=kind.value, name=name, version=str(response.version)))
     return uploads
 
 
-def list_uploads(deployment: Deployment) -> list[Upload]:
-    """Return the images and folders that a request must select, because they may be pending."""
-    pushed = deployment.uploads if deployment.supports(feature_gates.PENDING_UPLOADS) else ()
-    return [Upload(kind=artifact.kind.value, name=artifact.name, version=artifact.digest) for artifact in pushed]
-
-
-def submit_with_retries(deployment: Deployment, submit: Callable[[], _Result]) -> _Result:
-    """Submit the release again if another deployment was first and the user accepts that, or if an upload is gone."""
-    is_pending = deployment.supports(feature_gates.PENDING_UPLOADS)
-    for _ in range(_RETRIES_MAX):
-        try:
-            return submit()
-        except NotFound:  # A pending upload can expire during a long migration or an unanswered question.
-            if not is_pending:
-                raise
-            _push_again(deployment, list(deployment.uploads))
-        except Conflict:
-            has_new_release = review_concurrent_releases(deployment)
-            replaced = [] if is_pending else _list_replaced(deployment)
-            if not (has_new_release or replaced):
-                raise
-            _push_again(deployment, replaced)
-    return submit()
-
-
-def _list_replaced(deployment: Deployment) -> list[PushedArtifact]:
-    """Return the uploads that another deployment or a rollback has replaced."""
-    newest = {artifact.digest for artifact in list_pushed(deployment.client, deployment.namespace)}
-    return [upload for upload in deployment.uploads if upload.digest not in newest]
-
-
-def _push_again(deployment: Deployment, uploads: Sequence[PushedArtifact]) -> None:
-    deployment.uploads = [upload for upload in deployment.uploads if upload not in uploads]
-    names = (upload.name for upload in uploads if upload.kind is ArtifactKind.FOLDER)
-    upload_folders(deployment, [deployment.conversion.prerequisites.folders[name] for name in names])
+def upload_again(
+    invocation: Invocation, prepared: PreparedProject, uploads: Sequence[PushedArtifact]
+) -> list[PushedArtifact]:
+    """Repeat the uploads, because one of them has expired."""
+    folders = prepared.conversion.prerequisites.folders
+    names = [upload.name for upload in uploads if upload.kind is ArtifactKind.FOLDER]
+    repeated = upload_folders(invocation, prepared.cluster, [folders[name] for name in names], pending=True)
     if images := [upload.name for upload in uploads if upload.kind is ArtifactKind.IMAGE]:
-        pending = deployment.supports(feature_gates.PENDING_UPLOADS)
-        built = {normalize_image(build.image) for build in deployment.builds}
+        built = {normalize_image(build.image) for build in prepared.builds}
         with (
-            deployment.hooks.clean_up_before_termination(),
-            deployment.read_platforms().create_pusher(deployment.client) as pusher,
+            invocation.hooks.clean_up_before_termination(),
+            prepared.read_platforms().create_pusher(invocation.client) as pusher,
         ):
-            deployment.uploads += push_images(pusher, images, built, pending=pending)
+            repeated += push_images(pusher, images, built, pending=True)
+    return repeated
 
 
-def _build_and_push_images(
-    deployment: Deployment,
-    list_task_nodes: Callable[[str], Iterable[str]],
-    before_push: Callable[[], object],
-    *,
-    pending: bool,
-) -> Sequence[str]:
-    """Export each image during the next build, push all images, and return their names.
-
-    The uploads start only after all builds and platform checks have succeeded. Otherwise, a later `up` without
-    `--build` would deploy a mix of old and new images.
-    """
-    report_lost_images(deployment.builds, deployment.inventory)
-    platforms = deployment.read_platforms()
-    builds = platforms.add_to_builds(deployment.builds)
-    with (
-        reuse_inspections(),
-        deployment.hooks.clean_up_before_termination(),
-        platforms.create_pusher(deployment.client, list_task_nodes) as pusher,
-    ):
-        with deployment.stopwatch.measure("build"):
-            built = build_images(builds, deployment.project.variables, deployment.hooks, (), pusher.start_export)
-        if built:
-            deployment.convert_with_images(unbuilt=())
-        with deployment.stopwatch.measure("push"):
-            pusher.wait_for_exports()
-            images = (*built, *list_images_to_push(deployment.conversion, deployment.inventory, built))
-            platforms.check_pushed(deployment.client, deployment.conversion.manifests, replaced=images)
-            platforms.check_local(pusher, images)
-            before_push()
-            deployment.uploads += push_images(pusher, images, built, pending=pending)
-    return images
+def to_messages(uploads: Iterable[PushedArtifact]) -> list[Upload]:
+    """Return the messages with which a request selects pending images and folders."""
+    return [Upload(kind=upload.kind.value, name=upload.name, version=upload.digest) for upload in uploads]

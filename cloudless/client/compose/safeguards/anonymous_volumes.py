@@ -10,11 +10,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from cloudless.client.compose.deployed_project import list_volumes
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.hooks import Confirmation
 from cloudless.client.compose.service_lifecycle import delete_volume, stop_workloads
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.cancellation import Canceled
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.names import to_hashed_name
 from cloudless.core.compose.plan.manifests import Manifest, list_anonymous_volume_names
 from cloudless.core.compose.plan.project_workloads import strip_slot
@@ -22,19 +25,25 @@ from cloudless.errors import CloudlessError, NotFound, RolloutFailed
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 
-def confirm_renewal(deployment: Deployment, services: Sequence[str]) -> None:
+def confirm_renewal(invocation: Invocation, conversion: Conversion, services: Sequence[str]) -> None:
     """Request a confirmation before `--renew-anon-volumes` deletes and recreates anonymous volumes."""
-    volumes = [volume for service_volumes in _find_volumes(deployment, services).values() for volume in service_volumes]
+    volumes = [
+        volume
+        for service_volumes in _find_volumes(invocation.client, conversion, services).values()
+        for volume in service_volumes
+    ]
     if volumes:
         problem = f"volume {', '.join(volume.name for volume in volumes)} would be replaced with an empty volume"
         confirmation = Confirmation(
-            namespace=deployment.namespace, problem=problem, volumes=volumes, deletes_volumes=True
+            namespace=invocation.namespace, problem=problem, volumes=volumes, deletes_volumes=True
         )
-        deployment.hooks.confirm(deployment.client, confirmation)
+        invocation.hooks.confirm(invocation.client, confirmation)
 
 
 @contextmanager
-def renew_volumes(deployment: Deployment, services: Sequence[str], timeout_s: float) -> Iterator[None]:
+def renew_volumes(
+    invocation: Invocation, cluster: ClusterFacts, conversion: Conversion, services: Sequence[str], timeout_s: float
+) -> Iterator[None]:
     """Stop the services that have anonymous volumes, and delete those volumes.
 
     The caller starts the services again inside the `with` block.
@@ -43,16 +52,16 @@ def renew_volumes(deployment: Deployment, services: Sequence[str], timeout_s: fl
         yield
         return
     for service in services:
-        _report_borrowed(service, deployment.conversion.manifests[service])
-    volumes = _find_volumes(deployment, services)
-    stopping = {name: workload for name, workload in deployment.deployed.services.items() if volumes.get(name)}
+        _report_borrowed(service, conversion.manifests[service])
+    volumes = _find_volumes(invocation.client, conversion, services)
+    stopping = {name: workload for name, workload in cluster.deployed.services.items() if volumes.get(name)}
     remaining = [volume for service_volumes in volumes.values() for volume in service_volumes]
     try:
-        with deployment.hooks.raise_on_interrupt():
-            stop_workloads(deployment.client, list(stopping.values()), timeout_s)
+        with invocation.hooks.raise_on_interrupt():
+            stop_workloads(invocation.client, list(stopping.values()), timeout_s)
             while remaining:
                 with suppress(NotFound):  # a concurrent command has deleted it
-                    result = delete_volume(deployment.client, remaining[0])
+                    result = delete_volume(invocation.client, remaining[0])
                     report(f"volume {remaining[0].name} {result}")
                 del remaining[0]
             yield
@@ -81,9 +90,9 @@ def _report_borrowed(service: str, manifest: Manifest) -> None:
             warn(f"volume {mount['claim']} of service {service} was not recreated because {reason}")
 
 
-def _find_volumes(deployment: Deployment, services: Sequence[str]) -> dict[str, list[PersistentVolume]]:
-    existing = list_volumes(deployment.client, deployment.namespace)
-    names = {service: list_anonymous_volume_names(deployment.conversion.manifests[service]) for service in services}
+def _find_volumes(client: Client, conversion: Conversion, services: Sequence[str]) -> dict[str, list[PersistentVolume]]:
+    existing = list_volumes(client, conversion.namespace)
+    names = {service: list_anonymous_volume_names(conversion.manifests[service]) for service in services}
     return {
         service: [volume for name, volume in existing.items() if strip_slot(name) in names[service]]
         for service in services

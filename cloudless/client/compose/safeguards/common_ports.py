@@ -3,53 +3,51 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING
 
+from cloudless.client.compose.deployment.invocation import Invocation
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
+from cloudless.client.compose.deployment.validation import validate_deployment
 from cloudless.client.compose.manifest_apply import PORT_HINT, plan_manifests
 from cloudless.client.operations.cluster.status import get_status
-from cloudless.core import feature_gates
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_PORTS
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
+from cloudless.core.compose.plan.observed_state import ObservedWorkload
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation
-
-if TYPE_CHECKING:
-    from cloudless.client.compose.deployment import Deployment
-    from cloudless.core.compose.plan.observed_state import ObservedWorkload
-    from cloudless.rpc.v1.workload_pb2 import ApplyResult, PlannedWorkload
+from cloudless.rpc.v1.workload_pb2 import ApplyResult, PlannedWorkload
 
 _NODE_PORT_KEYS = ("publish", "hostPort")
 
 
 def check_deployment(
-    deployment: Deployment, leaving: Sequence[ObservedWorkload], *, may_ask: bool
+    invocation: Invocation, prepared: PreparedProject, leaving: Sequence[ObservedWorkload], *, may_ask: bool
 ) -> dict[str, ApplyResult]:
     """Validate a deployment, and offer to free the common ports if nothing else is wrong."""
     try:
-        return deployment.check(leaving=leaving)
+        return validate_deployment(invocation.client, prepared, leaving=leaving)
     except Conflict as error:
-        ports = _list_blocked_ports(deployment, error)
+        ports = _list_blocked_ports(invocation.client, error)
         if not ports:
             raise
         is_only_problem = all(_find_port(problem) in ports for problem in error.problems)
-        if not (may_ask and is_only_problem and deployment.hooks.offer_free_ports(deployment.client, ports)):
+        if not (may_ask and is_only_problem and invocation.hooks.offer_free_ports(invocation.client, ports)):
             raise _add_free_ports_hint(error, ports) from error
-    return deployment.check(leaving=leaving)
+    return validate_deployment(invocation.client, prepared, leaving=leaving)
 
 
 def plan_with_free_ports(
-    deployment: Deployment, manifests: Mapping[str, Manifest], *, skip_waits: bool = False
+    client: Client, conversion: Conversion, manifests: Mapping[str, Manifest], *, skip_waits: bool = False
 ) -> tuple[list[str], Sequence[PlannedWorkload], Conflict | None]:
     """Return the step that frees the common ports, the plans of the workloads, and the error without that step.
 
     If the step is not needed, the list of steps is empty and the error is None.
     """
-    client, conversion = deployment.client, deployment.conversion
     try:
         return [], plan_manifests(client, conversion, manifests, skip_waits=skip_waits), None
     except Conflict as error:
-        ports = _list_blocked_ports(deployment, error)
+        ports = _list_blocked_ports(client, error)
         if not ports:
             raise
         rejection = _add_free_ports_hint(error, ports)
@@ -75,23 +73,16 @@ def _add_free_ports_hint(error: Conflict, ports: Sequence[int]) -> Conflict:
     return Conflict(error.message, hint=hint, problems=error.problems)
 
 
-def _list_blocked_ports(deployment: Deployment, error: Conflict) -> list[int]:
-    """Return the rejected ports that the cluster can free. Raises Conflict if it must be upgraded first."""
+def _list_blocked_ports(client: Client, error: Conflict) -> list[int]:
+    """Return the rejected ports that the cluster can free."""
     rejected = {port for problem in error.problems if (port := _find_port(problem))}
     if not rejected:
         return []
     from cloudless.core.cluster.membership.port_move import list_freeable_ports  # slow to import, and rarely needed
 
-    status = get_status(deployment.client)
+    status = get_status(client)
     records = [coordinator.record for coordinator in status.coordinators]
-    ports = [port for port in list_freeable_ports(records) if port in rejected]
-    if ports and not has_reached(status.feature_level, feature_gates.FREE_PORTS):
-        hint = (
-            f"{PORT_HINT}. To free port {_join(ports)} instead, an admin must upgrade all hosts, and then run "
-            f"`cloudless cluster upgrade --finish` and `{FREE_PORTS_COMMAND}`"
-        )
-        raise Conflict(error.message, hint=hint, problems=error.problems) from error
-    return ports
+    return [port for port in list_freeable_ports(records) if port in rejected]
 
 
 def _find_port(problem: FieldViolation) -> int:

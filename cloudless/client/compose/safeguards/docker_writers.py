@@ -4,26 +4,28 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from cloudless.client.compose.deployment import Deployment
-from cloudless.client.compose.local_docker import docker_cli
-from cloudless.client.compose.local_docker.docker_project import Container, list_containers
+from cloudless.client.compose import docker_cli
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
+from cloudless.client.compose.migration.local_docker.docker_project import Container, list_containers
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.convert.local_paths import is_system_path
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.errors import Conflict, Unavailable
 
 
-def require_no_docker_writer(deployment: Deployment) -> None:
+def require_no_docker_writer(prepared: PreparedProject) -> None:
     """Raise Conflict if a local Docker container and a cluster service would write to the same files."""
     containers = []
-    if deployment.own_node and docker_cli.is_installed():
+    if prepared.cluster.own_node and docker_cli.is_installed():
         with suppress(Unavailable):
-            containers = list_containers(deployment.project.name)
+            containers = list_containers(prepared.project.name)
     for container in (
         container
         for container in containers
-        if container.is_running and container.service in deployment.conversion.manifests
+        if container.is_running and container.service in prepared.conversion.manifests
     ):
-        if shared := list_shared_mounts(deployment, container):
+        if shared := list_shared_mounts(prepared.cluster, prepared.full_conversion, container):
             raise Conflict(
                 f"service {container.service} would write to {min(shared)} at the same time as Docker container "
                 f"{container.name}",
@@ -31,11 +33,11 @@ def require_no_docker_writer(deployment: Deployment) -> None:
             )
 
 
-def list_shared_mounts(deployment: Deployment, container: Container) -> set[str]:
+def list_shared_mounts(cluster: ClusterFacts, full_conversion: Conversion, container: Container) -> set[str]:
     """Return the writable mounts that a local Docker container shares with the cluster service that replaces it."""
-    spec = deployment.full_conversion.manifests.get(container.service, {}).get("spec", {})
-    node_id = spec.get("placement", {}).get("nodeSelector", {}).get(NODE_LABEL, deployment.own_node)
-    if not node_id or node_id != deployment.own_node:
+    spec = full_conversion.manifests.get(container.service, {}).get("spec", {})
+    node_id = spec.get("placement", {}).get("nodeSelector", {}).get(NODE_LABEL, cluster.own_node)
+    if not node_id or node_id != cluster.own_node:
         return set()
     locations = {
         mount.get("volumeName") or mount.get("hostPath")

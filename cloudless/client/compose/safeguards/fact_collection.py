@@ -8,104 +8,137 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.identity.project_metadata import list_records
 from cloudless.client.compose.identity.source_location import detect_origin
-from cloudless.client.compose.local_docker import docker_cli
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.safeguards.checkout_changes import find_newer_commit, find_private_override
-from cloudless.client.compose.safeguards.database_changes import find_database_risks
+from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.compose.safeguards.folder_deletions import predict_folder_deletions
 from cloudless.client.compose.volume_search import search_volumes
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.releases.services import get_service_name
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import CheckoutFacts, FrontEnd, ReplacedSecret, SafeguardFacts
 from cloudless.core.compose.safeguards.hidden_data import list_searched_locations
-from cloudless.core.model import VolumeRestore, WorkloadRecord
+from cloudless.core.model import ExecutorKind, VolumeRestore, WorkloadRecord
 from cloudless.errors import Denied
 from cloudless.rpc import codec
 from cloudless.rpc.volume_search import build_queries, read_has_files
 
 
-def collect_facts(deployment: Deployment, desired: DesiredProject, services: Collection[str]) -> SafeguardFacts:
+def collect_facts(
+    client: Client, prepared: PreparedProject, desired: DesiredProject, services: Collection[str]
+) -> SafeguardFacts:
     """Return the facts that the requirements need. They come from what the deployment has already read."""
-    removed = (codec.from_message(record, WorkloadRecord) for record in deployment.history.removed_services)
+    removed = (codec.from_message(record, WorkloadRecord) for record in prepared.cluster.history.removed_services)
     previous = {get_service_name(record): record for record in removed}
-    previous |= {service: workload.record for service, workload in deployment.observed.services.items()}
-    restored = {name: volume.restore for name, volume in deployment.volumes.items() if volume.restore.order}
+    previous |= {service: workload.record for service, workload in prepared.cluster.observed.services.items()}
+    restored = {name: volume.restore for name, volume in prepared.cluster.volumes.items() if volume.restore.order}
     restores = {name: codec.from_message(restore, VolumeRestore) for name, restore in restored.items()}
     checkout = CheckoutFacts(
-        origin_warning=deployment.origin_warning,
-        bind_mounts=deployment.bind_mounts,
-        local_checkout=deployment.local_checkout,
-        convert_with_bind_mounts=deployment.convert_with_bind_mounts,
+        origin_warning=prepared.cluster.origin_warning,
+        bind_mounts=prepared.bind_mounts,
+        local_checkout=prepared.local_checkout,
+        convert_with_bind_mounts=prepared.convert_with_bind_mounts,
     )
     return SafeguardFacts(
-        front_end=FrontEnd.PREVIEW if deployment.preview else FrontEnd.CHECKOUT,
-        volumes=_collect_volume_inputs(deployment, desired),
+        front_end=FrontEnd.PREVIEW if prepared.preview else FrontEnd.CHECKOUT,
+        volumes=_collect_volume_inputs(client, prepared, desired),
         services=services,
         previous=previous,
-        last_source=deployment.last_source,
-        lacks_docker=deployment.lacks_docker,
-        volume_nodes={name: volume.node_id for name, volume in deployment.volumes.items() if volume.node_id},
+        last_source=prepared.cluster.last_source,
+        lacks_docker=_lacks_docker(prepared.cluster, prepared.conversion),
+        volume_nodes={name: volume.node_id for name, volume in prepared.cluster.volumes.items() if volume.node_id},
         restores=restores,
         checkout=checkout,
     )
 
 
 def add_checkout_facts(
-    deployment: Deployment, facts: SafeguardFacts, actions: Mapping[str, str], secrets: Sequence[ReplacedSecret]
+    client: Client,
+    prepared: PreparedProject,
+    facts: SafeguardFacts,
+    actions: Mapping[str, str],
+    secrets: Sequence[ReplacedSecret],
 ) -> SafeguardFacts:
     """`actions` has the dry run's action for each service to be applied."""
-    rebuilt = {build.service for build in deployment.builds} & deployment.observed.services.keys()
+    rebuilt = {build.service for build in prepared.builds} & prepared.cluster.observed.services.keys()
     changed = [service for service, action in actions.items() if action == "changed" or service in rebuilt]
     checkout = replace(facts.checkout, changed_services=changed, replaced_secrets=secrets, has_directory=os.path.isdir)
-    if not deployment.record.name and not deployment.has_chosen_name:
-        checkout = replace(checkout, origin=detect_origin(deployment.client, deployment.project.directory))
+    if not prepared.cluster.record.name and not prepared.options.name:
+        checkout = replace(checkout, origin=detect_origin(client, prepared.project.directory))
     changes_manifests = any(action != "unchanged" for action in actions.values())
-    is_one_off = actions.keys() != deployment.conversion.manifests.keys()
-    if not deployment.preview and (changes_manifests or deployment.builds or not is_one_off):
+    is_one_off = actions.keys() != prepared.conversion.manifests.keys()
+    if not prepared.preview and (changes_manifests or prepared.builds or not is_one_off):
         checkout = replace(
             checkout,
-            private_override=find_private_override(deployment, changes_manifests=changes_manifests),
-            newer_commit=find_newer_commit(deployment, deployment.history.releases),
+            private_override=find_private_override(prepared, changes_manifests=changes_manifests),
+            newer_commit=find_newer_commit(prepared, prepared.cluster.history.releases),
         )
     return replace(facts, checkout=checkout)
 
 
-def add_volume_facts(deployment: Deployment, facts: SafeguardFacts, renewed: Collection[str]) -> SafeguardFacts:
+def add_risk_facts(
+    client: Client,
+    prepared: PreparedProject,
+    facts: SafeguardFacts,
+    actions: Mapping[str, str],
+    secrets: Sequence[ReplacedSecret],
+    *,
+    renewed: Collection[str] = (),
+    converts_data: bool = False,
+) -> SafeguardFacts:
+    """Add the facts that the rules for risks need."""
+    facts = add_checkout_facts(client, prepared, facts, actions, secrets)
+    return add_volume_facts(client, prepared, facts, renewed, converts_data=converts_data)
+
+
+def add_volume_facts(
+    client: Client, prepared: PreparedProject, facts: SafeguardFacts, renewed: Collection[str], *, converts_data: bool
+) -> SafeguardFacts:
     """Query the nodes. The `renewed` services get empty anonymous volumes on request."""
-    deletions = list(predict_folder_deletions(deployment))
+    deletions = list(predict_folder_deletions(client, prepared.cluster, prepared.conversion))
     facts = replace(facts, checkout=replace(facts.checkout, folder_deletions=deletions))
-    if deployment.preview:
+    if prepared.preview:
         return facts
-    database_risks = find_database_risks(deployment, renewed=renewed)
+    databases = check_databases(client, prepared, converts_data=converts_data, renewed=renewed)
     queries = build_queries(list_searched_locations(facts))
     return replace(
         facts,
-        database_risks=database_risks,
-        convertible_volumes=frozenset(deployment.data_upgrades.convertible_volumes),
-        converts_data=deployment.data_upgrades.is_requested,
-        has_files=read_has_files(search_volumes(deployment.client, deployment.namespace, queries)),
+        database_risks=databases.risks,
+        convertible_volumes=databases.convertible_volumes,
+        converts_data=converts_data,
+        has_files=read_has_files(search_volumes(client, prepared.namespace, queries)),
     )
 
 
-def _collect_volume_inputs(deployment: Deployment, desired: DesiredProject) -> VolumeInputs:
-    client = deployment.client
+def _lacks_docker(cluster: ClusterFacts, conversion: Conversion) -> bool:
+    """Return whether the project needs Docker but no node in the cluster provides Docker. This is false for a
+    cluster without nodes.
+    """
+    docker = ExecutorKind.DOCKER.value
+    needed = any(manifest["spec"].get("executor", docker) == docker for manifest in conversion.manifests.values())
+    return needed and bool(cluster.nodes) and not any(docker in node.info.executors for node in cluster.nodes)
+
+
+def _collect_volume_inputs(client: Client, prepared: PreparedProject, desired: DesiredProject) -> VolumeInputs:
     return VolumeInputs(
         desired=desired,
-        observed=deployment.observed,
-        record=deployment.record,
-        volumes=deployment.volumes.keys(),
-        claims=deployment.claims,
-        created_at_ms={name: volume.created_at_ms for name, volume in deployment.volumes.items()},
-        node_ids={name: volume.node_id for name, volume in deployment.volumes.items()},
+        observed=prepared.cluster.observed,
+        record=prepared.cluster.record,
+        volumes=prepared.cluster.volumes.keys(),
+        claims=prepared.claims,
+        created_at_ms={name: volume.created_at_ms for name, volume in prepared.cluster.volumes.items()},
+        node_ids={name: volume.node_id for name, volume in prepared.cluster.volumes.items()},
         find_image_paths=cache(_find_image_paths),
-        list_reported_paths=cache(partial(_list_reported_paths, client, deployment.namespace)),
+        list_reported_paths=cache(partial(_list_reported_paths, client, prepared.namespace)),
         list_records=cache(partial(_list_accessible_records, client)),
         has_volume=lambda namespace, name: name in list_volumes(client, namespace),
         find_release_time_ms=partial(_find_release_time_ms, client),

@@ -24,26 +24,27 @@ class RiskReview:
         self._client = client
         self._hooks = hooks
         self._namespace = namespace
-        self._accepted = set(accepted)
+        self._accepted = frozenset(accepted)
         self._confirm_risks = confirm_risks
         self._reviewed: set[Risk] = set()
-
-    def accept(self, *kinds: RiskKind) -> None:
-        self._accepted.update(kinds)
 
     def show(self, risks: Iterable[Risk]) -> None:
         """Report the risks of a plan."""
         for risk in risks:
             warn(str(risk) if risk.kind in self._accepted else self._describe(risk))
 
-    def confirm(self, risks: Iterable[Risk]) -> None:
-        """Return if the command may continue. Raises Conflict, or whatever the hook raises for a refusal."""
+    def confirm(self, risks: Iterable[Risk], accepted: Collection[RiskKind] = ()) -> None:
+        """Return if the command may continue. Raises Conflict, or whatever the hook raises for a refusal.
+
+        `accepted` adds to the kinds that the user has accepted.
+        """
+        kinds = self._accepted.union(accepted)
         new = [risk for risk in dict.fromkeys(risks) if risk not in self._reviewed]
         self._reviewed.update(new)
         for risk in new:
-            if risk.kind in self._accepted:
+            if risk.kind in kinds:
                 warn(f"{risk.problem} (accepted); {risk.remedy}")
-        pending = [risk for risk in new if risk.kind not in self._accepted]
+        pending = [risk for risk in new if risk.kind not in kinds]
         if pending and self._hooks.is_interactive():
             self._ask(pending)
         elif pending:

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.project_resources import Values, list_stored
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import COMPARE_SECRET, GET_CONFIG
+from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.safeguards.facts import ReplacedSecret
 from cloudless.core.keys import Kind
-from cloudless.errors import Conflict, Denied, MethodNotAllowed
+from cloudless.errors import Conflict, Denied
 from cloudless.rpc.v1.secret_pb2 import CompareSecretRequest, GetConfigRequest
 
 
@@ -30,38 +32,42 @@ class Replacement:
     is_certain: bool
 
 
-def check_values(deployment: Deployment, values: Values) -> tuple[Values, list[ReplacedSecret]]:
+def check_values(client: Client, prepared: PreparedProject, values: Values) -> tuple[Values, list[ReplacedSecret]]:
     """Return the secrets and configs that `up` would store, and the secrets that it would replace.
 
     A checkout often contains development values. Raises Conflict if a workload outside the project uses a value that
     would be replaced.
     """
-    values = _drop_kept_secrets(deployment, values)
-    replacements = list(_find_replacements(deployment, values))
+    values = _drop_kept_secrets(client, prepared, values)
+    replacements = list(_find_replacements(client, prepared.cluster, values))
     secrets = [
         ReplacedSecret(entry.name, entry.version, entry.updated_by)
         for entry in replacements
         if entry.kind is Kind.SECRET and entry.is_certain
     ]
-    return _drop_foreign(deployment, values, replacements), secrets
+    return _drop_foreign(prepared.namespace, values, replacements), secrets
 
 
-def _drop_kept_secrets(deployment: Deployment, values: Values) -> Values:
-    if deployment.update_secrets is not False:
+def _drop_kept_secrets(client: Client, prepared: PreparedProject, values: Values) -> Values:
+    if prepared.options.update_secrets is not False:
         return values
-    kept = [(entry.kind, entry.name) for entry in _find_replacements(deployment, values) if entry.kind is Kind.SECRET]
+    kept = [
+        (entry.kind, entry.name)
+        for entry in _find_replacements(client, prepared.cluster, values)
+        if entry.kind is Kind.SECRET
+    ]
     if kept:
         report(f"note: keeping the cluster's value of secret {', '.join(name for _, name in kept)}")
     return {key: value for key, value in values.items() if key not in kept}
 
 
-def _drop_foreign(deployment: Deployment, values: Values, replacements: list[Replacement]) -> Values:
+def _drop_foreign(namespace: str, values: Values, replacements: list[Replacement]) -> Values:
     storable = dict(values)
     for replacement in (replacement for replacement in replacements if replacement.foreign_users):
         subject, users = f"{replacement.kind.value} {replacement.name}", ", ".join(replacement.foreign_users)
         remedy = (
             f"to change the value for all workloads, run `cloudless {replacement.kind.value} set {replacement.name} "
-            f"-n {deployment.namespace} -f FILE`"
+            f"-n {namespace} -f FILE`"
         )
         if replacement.is_certain:
             raise Conflict(
@@ -77,14 +83,14 @@ def _drop_foreign(deployment: Deployment, values: Values, replacements: list[Rep
     return storable
 
 
-def _find_replacements(deployment: Deployment, values: Values) -> Iterator[Replacement]:
-    foreign = {workload.record.name for workload in deployment.deployed.foreign}
+def _find_replacements(client: Client, cluster: ClusterFacts, values: Values) -> Iterator[Replacement]:
+    foreign = {workload.record.name for workload in cluster.deployed.foreign}
     for kind in dict.fromkeys(kind for kind, _ in values):
-        for stored in list_stored(deployment.client, deployment.namespace, kind):
+        for stored in list_stored(client, cluster.namespace, kind):
             users = tuple(user.workload for user in stored.used_by if user.workload in foreign)
             if (kind, stored.name) not in values or not (users or kind is Kind.SECRET):
                 continue
-            is_equal = compare_value(deployment, kind, stored.name, values[kind, stored.name])
+            is_equal = compare_value(client, cluster.namespace, kind, stored.name, values[kind, stored.name])
             if not is_equal:
                 yield Replacement(
                     kind=kind,
@@ -96,15 +102,14 @@ def _find_replacements(deployment: Deployment, values: Values) -> Iterator[Repla
                 )
 
 
-def compare_value(deployment: Deployment, kind: Kind, name: str, value: bytes) -> bool | None:
+def compare_value(client: Client, namespace: str, kind: Kind, name: str, value: bytes) -> bool | None:
     """Return whether a secret or config in the cluster has the given value.
 
-    Return None if the cluster is older than 0.4 or the user is not allowed to compare secrets.
+    Return None if the user is not allowed to compare secrets.
     """
-    client, namespace = deployment.client, deployment.namespace
     if kind is Kind.CONFIG:
         return client.call(GET_CONFIG, GetConfigRequest(namespace=namespace, name=name)).value == value
     try:
         return client.call(COMPARE_SECRET, CompareSecretRequest(namespace=namespace, name=name, value=value)).equal
-    except (MethodNotAllowed, Denied):
+    except Denied:
         return None

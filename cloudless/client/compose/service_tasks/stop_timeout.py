@@ -15,7 +15,7 @@ from cloudless.client.operations.tasks.agent_requests import set_stop_timeout
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import AnyWorkload
-from cloudless.errors import AgentUnreachable, MethodNotAllowed, NotFound
+from cloudless.errors import AgentUnreachable, NotFound
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,8 +31,8 @@ def send_stop_timeout(
 ) -> None:
     """Send a timeout to the agents of the workloads' tasks, unless it is None.
 
-    Use `dry_run` before the first change, so that the command fails early if an agent does not support the timeout.
-    A minimum causes only a warning in that case, because it comes from an option that older releases also accept.
+    Use `dry_run` before the first change, so that the command fails early if an agent is unreachable.
+    A minimum causes only a warning in that case.
     """
     if timeout is None or (dry_run and timeout.is_minimum):
         return
@@ -44,7 +44,7 @@ def send_stop_timeout(
             try:
                 with suppress(NotFound):  # The task has been removed in the meantime.
                     set_stop_timeout(client, entry.id, timeout.seconds, dry_run=dry_run)
-            except (AgentUnreachable, MethodNotAllowed) as error:
+            except AgentUnreachable as error:
                 if not timeout.is_minimum:
                     raise
                 warn(f"task {entry.id} keeps its `stop_grace_period`: {error.message}")

@@ -9,30 +9,31 @@ from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 
 from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.compose.deployment import Deployment
+from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.releases.history import format_selection
 from cloudless.client.compose.writable_folders.local_databases import is_sqlite_file
 from cloudless.client.progress import warn
-from cloudless.core.compose.convert.inputs_and_outputs import Folder
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.legacy_messages import parse_folder_warning, parse_kept_paths
 from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
 from cloudless.rpc.v1.workload_pb2 import Task
 
 
 @contextmanager
-def report_kept_files(deployment: Deployment) -> Iterator[None]:
+def report_kept_files(client: Client, prepared: PreparedProject) -> Iterator[None]:
     """Warn about the kept files that tasks report during the `with` block.
 
     Only the first task that mounts a new folder version reports these files. That task may have exited since then, or
     may have failed because of those files. An earlier warning about an edit is repeated while its task runs.
     """
-    existing = _find_warned_tasks(deployment)
+    existing = _find_warned_tasks(client, prepared.conversion)
 
     def report_warnings() -> None:
         messages = []
-        for task_id, task in _find_warned_tasks(deployment).items():
-            message = describe_kept_files(deployment, read_folder_warning(task))
-            is_unapplied = task.state == "RUNNING" and _list_overwrites(deployment, read_folder_warning(task))
+        for task_id, task in _find_warned_tasks(client, prepared.conversion).items():
+            message = describe_kept_files(prepared, read_folder_warning(task))
+            is_unapplied = task.state == "RUNNING" and _list_overwrites(prepared, read_folder_warning(task))
             if task_id not in existing or is_unapplied:
                 messages.append(message)
         for message in dict.fromkeys(messages):
@@ -51,10 +52,10 @@ def read_folder_warning(task: Task) -> str:
     return task.observed.folder_warning or parse_folder_warning(task.observed.message)
 
 
-def describe_kept_files(deployment: Deployment, message: str) -> str:
+def describe_kept_files(prepared: PreparedProject, message: str) -> str:
     """Add the local paths and the remedy to a task's folder warning."""
-    commands = _list_overwrites(deployment, message)
-    for name, folder in deployment.conversion.prerequisites.folders.items():
+    commands = _list_overwrites(prepared, message)
+    for name, folder in prepared.conversion.prerequisites.folders.items():
         message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
     if not commands:
         return message
@@ -62,35 +63,35 @@ def describe_kept_files(deployment: Deployment, message: str) -> str:
     return "\n".join((message, remedy, *(f"  {command}" for command in commands)))
 
 
-def _list_overwrites(deployment: Deployment, message: str) -> list[str]:
+def _list_overwrites(prepared: PreparedProject, message: str) -> list[str]:
     commands = []
-    for name, folder in deployment.conversion.prerequisites.folders.items():
-        commands += [_suggest_overwrite(deployment, folder, path) for path in parse_kept_paths(message, name)]
+    for name, folder in prepared.conversion.prerequisites.folders.items():
+        commands += [_suggest_overwrite(prepared, folder, path) for path in parse_kept_paths(message, name)]
     return list(filter(None, commands))
 
 
-def _find_warned_tasks(deployment: Deployment) -> dict[str, Task]:
-    tasks = list_tasks(deployment.client, deployment.namespace) if deployment.conversion.prerequisites.folders else ()
+def _find_warned_tasks(client: Client, conversion: Conversion) -> dict[str, Task]:
+    tasks = list_tasks(client, conversion.namespace) if conversion.prerequisites.folders else ()
     return {task.desired.id: task for task in tasks if read_folder_warning(task)}
 
 
-def _suggest_overwrite(deployment: Deployment, folder: Folder, path: str) -> str:
+def _suggest_overwrite(prepared: PreparedProject, folder: Folder, path: str) -> str:
     """Unlike `compose cp`, the command keeps the file's owner and also works while the service is crashing."""
     local = Path(folder.path) if folder.is_file else Path(folder.path, path)
-    target = next(_list_targets(deployment, folder, PurePosixPath(path)), None)
+    target = next(_list_targets(prepared.full_conversion, folder, PurePosixPath(path)), None)
     if target is None or not _is_ordinary_file(local):
         return ""
-    preview = deployment.preview
-    selection = format_selection(deployment.project.name, preview.project if preview else deployment.namespace)
+    preview = prepared.preview
+    selection = format_selection(prepared.project.name, preview.project if preview else prepared.namespace)
     if preview:
         selection += f" --preview {preview.name}"
     arguments = shlex.join(("run", "--no-deps", "--entrypoint", "tee", *target))
     return f"cloudless compose {selection} {arguments} < {shlex.quote(str(local))} > /dev/null"
 
 
-def _list_targets(deployment: Deployment, folder: Folder, path: PurePosixPath) -> Iterator[tuple[str, str]]:
+def _list_targets(full_conversion: Conversion, folder: Folder, path: PurePosixPath) -> Iterator[tuple[str, str]]:
     """Yield each service that can write a file of the folder, with the file's path in the container."""
-    for service, manifest in deployment.full_conversion.manifests.items():
+    for service, manifest in full_conversion.manifests.items():
         for mount in manifest["spec"].get("volumes", ()):
             sub_path = mount.get("subPath", "")
             if mount.get("claim") == folder.name and not mount.get("readOnly") and path.is_relative_to(sub_path):

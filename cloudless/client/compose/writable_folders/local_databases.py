@@ -11,10 +11,8 @@ from pathlib import Path
 from cloudless.adapters.host.database_detection import find_databases
 from cloudless.client.compose.volume_search import search_volumes
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.compose.local_databases import Databases, select_duplicates
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.database_detection import DATA_MARKERS, SERVER_MARKERS, SQLITE, SQLITE_HEADER
 from cloudless.core.volumes.folder_sync import ROOT
 from cloudless.rpc.v1.database_check_pb2 import SearchVolumesRequest
@@ -25,11 +23,10 @@ _SNAPSHOTS = {name: kind for name, kind in DATA_MARKERS.items() if name not in S
 class LocalDatabases:
     """Searches each folder once. The cluster is queried only if a folder has a database or cannot be read."""
 
-    def __init__(self, client: Client, namespace: str, volumes: Collection[str], feature_level: str) -> None:
+    def __init__(self, client: Client, namespace: str, volumes: Collection[str]) -> None:
         self._client = client
         self._namespace = namespace
         self._volumes = volumes
-        self._snapshots = _SNAPSHOTS if has_reached(feature_level, feature_gates.WITHHELD_SNAPSHOTS) else {}
         self._duplicates: dict[str, Databases] = {}
 
     def mark_folders(self, conversion: Conversion) -> Conversion:
@@ -48,7 +45,7 @@ class LocalDatabases:
             is_duplicate = is_sqlite_file(top) and top.name in (self._search(folder) or ())
             return {ROOT: SQLITE} if is_duplicate else {}
         local = {str(database.path): database.kind for database in find_databases(top, errors.append)}
-        for database in find_databases(top, markers=self._snapshots, with_sqlite=False):
+        for database in find_databases(top, markers=_SNAPSHOTS, with_sqlite=False):
             local |= {str(database.path / name): kind for name, kind in _SNAPSHOTS.items() if kind == database.kind}
         if not local and not errors:
             return {}

@@ -17,7 +17,7 @@ from cloudless.core.artifacts.file_index import Index
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
 from cloudless.core.compose.plan.inventory import Inventory
 from cloudless.core.volumes.folder_safeguards import list_ancestors
-from cloudless.errors import Conflict, MethodNotAllowed, NotFound, Unavailable
+from cloudless.errors import Conflict, NotFound, Unavailable
 
 
 def list_unreadable_paths(folder: Folder) -> set[str]:
@@ -47,7 +47,7 @@ def add_deployed_entries(
     digest = mounted[0] if mounted and newest not in mounted else newest
     try:
         deployed = read_index(client, namespace, digest)
-    except (MethodNotAllowed, NotFound, Unavailable) as error:
+    except (NotFound, Unavailable) as error:
         raise build_unavailable_error(folder) from error
     kept = (entry for entry in deployed if any(parent in paths for parent in list_ancestors(entry.path)))
     return tuple(sorted((*index, *kept), key=lambda entry: PurePosixPath(entry.path).parts))

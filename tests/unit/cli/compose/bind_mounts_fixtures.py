@@ -5,10 +5,6 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import node_pb2
 
 
-def set_level(coordinator, level):
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=level))
-
-
 def set_local_node(coordinator, local, address="127.0.0.1:8090"):
     info = {name: {"boot_id": boot_id() if name == local else name, "executors": ["docker"]} for name in ("n1", "n2")}
     nodes = [node_pb2.Node(id=name, info={**fields, "address": address}) for name, fields in info.items()]

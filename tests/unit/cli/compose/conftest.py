@@ -3,10 +3,10 @@
 import pytest
 
 from cloudless.cli.options import confirmation
-from cloudless.client.compose import up
+from cloudless.client.compose import project_apply
 from cloudless.client.transport import rpc_catalog
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import Cluster, has_written
+from tests.unit.cli.compose.projects import LEVEL, Cluster, accept_manifests, has_written
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 
 
@@ -26,10 +26,20 @@ def coordinator():
     for name in ("WORKLOADS", "NODES", "ARTIFACTS", "SECRETS", "CONFIGS", "VOLUMES", "TASKS"):
         method = getattr(rpc_catalog, f"LIST_{name}")
         made.answer(method, method.response())
-    for method in (rpc_catalog.APPLY_WORKLOAD, rpc_catalog.DELETE_VOLUME, rpc_catalog.SET_CONFIG):
+    for method in (rpc_catalog.DELETE_VOLUME, rpc_catalog.SET_CONFIG):
         made.answer(method, method.response())
-    made.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.7"))
-    made.answer(rpc_catalog.RESOLVE_IMAGES, rpc_catalog.RESOLVE_IMAGES.response())
+    made.answer(rpc_catalog.APPLY_WORKLOAD, accept_manifests)
+    made.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=LEVEL))
+    for name in (
+        "RESOLVE_IMAGES",
+        "LIST_RELEASES",
+        "DELETE_RELEASES",
+        "CHECK_DATABASES",
+        "SEARCH_VOLUMES",
+        "GET_WORKLOAD",
+    ):
+        method = getattr(rpc_catalog, name)
+        made.answer(method, method.response())
     yield made
     made.stop()
 
@@ -37,7 +47,7 @@ def coordinator():
 @pytest.fixture
 def cluster(coordinator, monkeypatch):
     """A coordinator that remembers what is deployed. `up` does not wait for tasks."""
-    monkeypatch.setattr(up, "run_services", lambda *_: None)
+    monkeypatch.setattr(project_apply, "run_services", lambda *_: None)
     return Cluster(coordinator)
 
 

@@ -7,12 +7,13 @@ from contextlib import contextmanager
 
 import pytest
 
-from cloudless.client.compose.hand_back import archives, checks
-from cloudless.client.compose.local_docker import docker_project, docker_storage, tar_entries
+from cloudless.client.compose.migration.hand_back import archives, checks
+from cloudless.client.compose.migration.local_docker import docker_project, docker_storage, tar_entries
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG, decode_hand_back, encode_hand_back
 from cloudless.errors import Conflict, NotFound, Unavailable
 from cloudless.rpc.v1 import secret_pb2
+from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 
 KEY = ("shop", HAND_BACK_CONFIG)
 
@@ -106,8 +107,7 @@ class Record:
 @pytest.fixture
 def record(cluster, coordinator, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.14"))
-    for method in (rpc_catalog.LIST_RELEASES, rpc_catalog.ADOPT_VOLUME, rpc_catalog.RELEASE_VOLUME):
+    for method in (rpc_catalog.ADOPT_VOLUME, rpc_catalog.RELEASE_VOLUME):
         coordinator.answer(method, method.response())
     return Record(cluster, coordinator)
 
@@ -130,14 +130,19 @@ def docker(tmp_path, monkeypatch):
 
 @pytest.fixture
 def store(cluster, monkeypatch):
-    """Return a function that gives a cluster volume a new directory with files."""
+    """Return a function that gives a cluster volume a new directory with files, and optionally a folder version."""
     contents = {}
 
-    def store_files(name, files):
+    def store_files(name, files, applied=None):
         cluster.volumes.pop(("shop", name), None)
         cluster.add_volume(name)
         cluster.volumes["shop", name].state = "FREE"
-        contents[name] = build_archive(files)
+        contents[name] = build_archive(files), ExportVolumeResponse.Summary(folder=applied)
 
-    monkeypatch.setattr(archives, "export_volume", lambda client, namespace, name, write: write(contents[name]))
+    def export_volume(client, namespace, name, write):
+        archive, summary = contents[name]
+        write(archive)
+        return summary
+
+    monkeypatch.setattr(archives, "export_volume", export_volume)
     return store_files

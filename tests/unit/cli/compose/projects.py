@@ -6,10 +6,14 @@ from pathlib import Path
 import yaml
 from google.protobuf.json_format import ParseDict
 
+from cloudless import __version__
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.names import NAME_ANNOTATION, SERVICE_ANNOTATION
 from cloudless.core.compose_labels import PROJECT_LABEL
+from cloudless.core.versions import level_of
 from cloudless.rpc.v1 import objects_pb2, secret_pb2, volume_pb2, workload_pb2
+
+LEVEL = level_of(__version__)
 
 
 def write(services, **rest):
@@ -43,6 +47,11 @@ def hold(coordinator, *workloads, volumes=()):
     listed = [volume_pb2.PersistentVolume(namespace="shop", name=name, id=name, node_id="n1") for name in volumes]
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=listed))
     return held
+
+
+def accept_manifests(request):
+    """Answer an apply without storing anything."""
+    return workload_pb2.ApplyWorkloadResponse(results=[{} for _ in yaml.safe_load_all(request.manifest)])
 
 
 def asked(coordinator, method):
@@ -156,7 +165,7 @@ class Cluster:
         versions = store.setdefault((request.namespace, request.name), [])
         created = versions[-1:] != [request.value]
         versions += [request.value] * created
-        return response(version=len(versions), created=created)
+        return response(version=len(versions), created=created, pending=created and request.pending)
 
     def _list(self, store, request):
         def list_users(name, version):

@@ -9,7 +9,7 @@ from cloudless.client.compose.placement import large_copies
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.errors import Denied
-from tests.unit.cli.compose.bind_mounts_fixtures import set_level, set_local_node
+from tests.unit.cli.compose.bind_mounts_fixtures import set_local_node
 from tests.unit.cli.compose.projects import write
 
 ARCHIVE = {"image": "x", "restart": "always", "volumes": ["./inbox:/inbox", "~/Movies:/media:ro"]}
@@ -22,7 +22,6 @@ def project(cluster, coordinator, folder, monkeypatch):
     (folder.parent / "home/Movies").mkdir(parents=True)
     (folder.parent / "home/Movies/film").write_bytes(bytes(3_000))
     monkeypatch.setattr("cloudless.client.compose.releases.uploads.push_folders", lambda *_, **__: [])
-    set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")
     write({"archive": ARCHIVE})
 
@@ -90,9 +89,7 @@ def test_a_user_who_may_not_mount_host_paths_can_copy_them(compose, cluster, coo
     assert list_host_paths(cluster) == [None, None]
 
 
-def test_the_flag_needs_a_node_and_the_feature_level(compose, coordinator):
-    set_level(coordinator, "0.6")
-    assert "cluster upgrade --finish" in compose("up", "-d", "--bind-mounts", code=5).stderr
+def test_the_flag_needs_a_node(compose, coordinator):
     set_local_node(coordinator, "")
     assert "this machine is not a node" in compose("up", "-d", "--bind-mounts", code=2).stderr
 

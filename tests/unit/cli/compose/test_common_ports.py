@@ -8,7 +8,7 @@ from cloudless.client.operations.cluster import common_ports
 from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Conflict, FieldViolation
 from cloudless.rpc.v1 import objects_pb2
-from tests.unit.cli.compose.projects import hold, service, specs, write
+from tests.unit.cli.compose.projects import LEVEL, hold, service, specs, write
 
 COMMAND = "`cloudless cluster free-ports`"
 RECORD = {"id": "h1", "api_address": "10.0.0.1:8080", "raft_address": "10.0.0.1:3000"}
@@ -27,8 +27,8 @@ class ReservedPorts:
         self.set_status()
         self.set_role(objects_pb2.ROLE_ADMIN)
 
-    def set_status(self, level="0.7", **record):
-        status = rpc_catalog.GET_STATUS.response(feature_level=level, coordinators=[{"record": RECORD | record}])
+    def set_status(self, **record):
+        status = rpc_catalog.GET_STATUS.response(feature_level=LEVEL, coordinators=[{"record": RECORD | record}])
         self._coordinator.answer(rpc_catalog.GET_STATUS, status)
 
     def set_role(self, role):
@@ -114,12 +114,6 @@ def test_up_does_not_ask_if_the_deployment_would_still_fail(compose, terminal, p
     write({"web": {"image": "x", "ports": ["8080:80", "8090:81"]}})
     compose("up", "-d", code=5, stdin="y\n")
     assert 8080 in ports.reserved
-
-
-@pytest.mark.parametrize("command", [("plan",), ("up", "-d")])
-def test_an_older_cluster_must_finish_the_upgrade_first(compose, terminal, ports, command):
-    ports.set_status(level="0.6")
-    assert "cloudless cluster upgrade --finish" in compose(*command, code=5, stdin="y\n").stderr
 
 
 def test_a_development_cluster_keeps_its_ports(compose, terminal, ports):

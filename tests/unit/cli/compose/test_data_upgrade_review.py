@@ -5,7 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.client.compose.deployment import DataUpgrades
 from cloudless.client.compose.safeguards import database_changes, fact_collection
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
@@ -30,12 +29,12 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
     monkeypatch.setattr(fact_collection, "search_volumes", Mock(return_value={}))
     previous = {"db": inputs.observed.services["db"].record}
     facts = SafeguardFacts(front_end=FrontEnd.CHECKOUT, volumes=inputs, services=["db"], previous=previous)
-    deployment = Mock(builds=[], origin_warning="", preview=None, data_upgrades=DataUpgrades(is_requested))
-    deployment.conversion, deployment.observed = inputs.desired.conversion, inputs.observed
-    deployment.inventory.configs = {}
+    client, prepared = Mock(), Mock(builds=[], preview=None, conversion=inputs.desired.conversion)
+    prepared.cluster.observed = inputs.observed
+    prepared.cluster.inventory.configs = {}
     risk = {"kind": "database-version", "volume": "data", "can_upgrade": True, "remedy": "add --upgrade-data"}
-    deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
-    risks = list_risks(fact_collection.add_volume_facts(deployment, facts, ()))
+    client.call.return_value = CheckDatabasesResponse(risks=[risk])
+    risks = list_risks(fact_collection.add_volume_facts(client, prepared, facts, (), converts_data=is_requested))
     assert [risk.kind for risk in risks] == kinds
     assert all("--upgrade-data" in risk.remedy for risk in risks)
 
@@ -43,12 +42,12 @@ def test_a_moved_mount_needs_the_flag_and_all_remedies_name_it(monkeypatch, tmp_
 def test_an_incomplete_check_stops_the_upgrade(monkeypatch, tmp_path):
     monkeypatch.setattr(database_changes, "_build_request", Mock())
     desired = desire(tmp_path, {"db": {"volumes": ["data:/pg"]}})
-    deployment = Mock(builds=[], volumes=["data"], conversion=desired.conversion, data_upgrades=DataUpgrades(True))
-    deployment.observed = observe(desired)
+    client, cluster = Mock(), Mock(volumes=["data"], observed=observe(desired))
+    prepared = Mock(builds=[], cluster=cluster, conversion=desired.conversion)
     risk = {"kind": "database-version", "problem": "cannot check"}
-    deployment.client.call.return_value = CheckDatabasesResponse(risks=[risk])
+    client.call.return_value = CheckDatabasesResponse(risks=[risk])
     with pytest.raises(Conflict, match="cannot check"):
-        database_changes.find_database_risks(deployment)
+        database_changes.check_databases(client, prepared, converts_data=True)
 
 
 @pytest.mark.parametrize("error", [Unavailable("no leader"), CloudlessError("an internal error")])
@@ -62,7 +61,7 @@ def test_a_local_database_of_another_version_stops_the_upgrade(tmp_path, major):
     (tmp_path / "shop/pgdata").mkdir(parents=True)
     (tmp_path / "shop/pgdata/PG_VERSION").write_text("15")
     desired = desire(tmp_path, {"db": {"image": f"postgres:{major}", "volumes": ["./pgdata:/pg"]}})
-    deployment = Mock(builds=[], volumes=[], conversion=desired.conversion, data_upgrades=DataUpgrades(True))
-    deployment.observed.services = deployment.inventory.folders = {}
+    prepared = Mock(builds=[], cluster=Mock(volumes=[]), conversion=desired.conversion)
+    prepared.cluster.observed.services = prepared.cluster.inventory.folders = {}
     with pytest.raises(Conflict, match="is not in the cluster yet") if major == 18 else nullcontext():
-        assert database_changes.find_database_risks(deployment) == []
+        assert database_changes.check_databases(Mock(), prepared, converts_data=True).risks == ()

@@ -67,7 +67,7 @@ def test_by_name_alone_no_volume_is_deleted_from_a_namespace_that_never_had_the_
     hold(coordinator, volumes=VOLUMES)
     run(coordinator, "compose", "-p", "blog", "-n", "shop", "down", "-v", "-y")
     assert run(coordinator, "compose", "-p", "shop", "down", "-v", "-y").exit_code == 0
-    assert not has_written(coordinator)
+    assert not asked(coordinator, rpc_catalog.DELETE_VOLUME)
 
 
 def test_the_user_is_prompted_before_anything_is_deleted(coordinator, monkeypatch):
@@ -113,7 +113,6 @@ def test_jobs_from_labels_are_removed_with_their_services(coordinator, selected,
 
 
 def test_up_of_one_service_restores_its_jobs(coordinator, cluster, compose):
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.9"))
     labels = ["ofelia.enabled=true", "ofelia.job-exec.sync.schedule=@daily", "ofelia.job-exec.sync.command=date"]
     write({name: {"image": "x", "labels": labels} for name in ("app", "other")})
     compose("up", "-d", "app")

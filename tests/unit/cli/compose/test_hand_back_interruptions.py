@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.cli.compose import docker_takeover
 from cloudless.client.compose import up
-from cloudless.client.compose.hand_back import archives, local_folder
-from cloudless.client.compose.hand_back.resumption import list_changed_volumes, record_sources
-from cloudless.client.compose.local_docker.docker_project import Container
+from cloudless.client.compose.migration.hand_back import archives, local_folder
+from cloudless.client.compose.migration.hand_back.resumption import list_changed_volumes, record_sources
+from cloudless.client.compose.migration.local_docker.docker_project import Container
+from cloudless.client.compose.migration.takeover import operation as takeover
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.compose.hand_back.record import HandBackRecord
@@ -20,33 +20,12 @@ from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, 
 from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1.artifact_pb2 import Artifact
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
-from cloudless.rpc.v1.volume_restore_pb2 import ExportVolumeResponse
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.hand_back_fixtures import build_archive, docker, record  # noqa: F401
+from tests.unit.cli.compose.hand_back_fixtures import docker, record, store  # noqa: F401
 from tests.unit.cli.compose.projects import asked, service, write
 
 HAND_BACK = ("down", "--hand-back")
 TAKE_OVER = ("up", "-d", "--take-over")
-
-
-@pytest.fixture
-def store(cluster, monkeypatch):
-    """Return a function that gives a cluster volume a new directory with files, and optionally a folder version."""
-    contents = {}
-
-    def store_files(name, files, applied=None):
-        cluster.volumes.pop(("shop", name), None)
-        cluster.add_volume(name)
-        cluster.volumes["shop", name].state = "FREE"
-        contents[name] = build_archive(files), ExportVolumeResponse.Summary(folder=applied)
-
-    def export_volume(client, namespace, name, write):
-        archive, summary = contents[name]
-        write(archive)
-        return summary
-
-    monkeypatch.setattr(archives, "export_volume", export_volume)
-    return store_files
 
 
 @pytest.fixture(autouse=True)
@@ -81,8 +60,8 @@ def interrupted(compose, docker):
 @pytest.fixture
 def handed_back(compose, cluster, monkeypatch):
     compose(*HAND_BACK)
-    monkeypatch.setattr(docker_takeover.Takeover, "_copy", lambda *_: None)
-    monkeypatch.setattr(docker_takeover, "plan_volume_placement", lambda *_: [])
+    monkeypatch.setattr(takeover.Takeover, "_copy", lambda *_: None)
+    monkeypatch.setattr(takeover, "plan_volume_placement", lambda *_: [])
 
 
 def test_repeats_on_a_full_disk_add_no_copies(compose, docker, interrupted):
@@ -217,7 +196,7 @@ def test_files_that_the_volume_may_not_have_received_are_never_replaced_silently
 
 def test_the_record_remains_until_the_takeover_is_final(compose, record, handed_back, monkeypatch):
     seen = []
-    monkeypatch.setattr(up, "apply_and_start", lambda *_: seen.append(record.read().is_imported) or {})
+    monkeypatch.setattr(up, "wait_for_services", lambda *_: seen.append(record.read().is_imported))
     compose(*TAKE_OVER)
     assert (seen, record.read()) == ([True], None)
 
@@ -229,7 +208,7 @@ def test_a_takeover_that_cannot_be_rolled_back_leaves_the_choice(
         coordinator.answer(rpc_catalog.LIST_WORKLOADS, Denied("no access"))
         raise Denied("no access")
 
-    monkeypatch.setattr(up, "apply_and_start", lose_cluster)
+    monkeypatch.setattr(up, "apply_submission", lose_cluster)
     assert "the next `up` asks which data to use" in compose(*TAKE_OVER, code=6)
     assert record.read().is_imported
 

@@ -5,7 +5,6 @@ import pytest
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.convert.placement import NODE_LABEL
 from cloudless.rpc.v1 import node_pb2
-from tests.unit.cli.compose.bind_mounts_fixtures import set_level
 from tests.unit.cli.compose.projects import write
 
 WEB = {"image": "x", "restart": "always", "volumes": ["/srv/assets:/assets"]}
@@ -61,9 +60,4 @@ def test_no_node_is_chosen_for_a_project_that_may_have_data_on_any_node(compose)
     compose("up", "-d")
     compose("down")
     write({"web": WEB})
-    assert "must run on the node that has this path" in compose("up", "-d", code=2).stderr
-
-
-def test_no_node_is_chosen_below_feature_level_0_7(compose, coordinator):
-    set_level(coordinator, "0.6")
     assert "must run on the node that has this path" in compose("up", "-d", code=2).stderr

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.client.transport import rpc_catalog
-from cloudless.rpc.v1 import cluster_pb2, workload_pb2
+from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import hold, service
 from tests.unit.cli.log_history_fixtures import END, START, chunk
@@ -34,7 +34,6 @@ def test_compose_merges_the_services_in_time_order(coordinator, options):
         "web": [chunk("web-a", 1, b"one\n", slot=1), chunk("web-b", 4, b"four\n")],
     }
     hold(coordinator, service("db"), service("web"))
-    coordinator.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(feature_level="0.5"))
     coordinator.answer(rpc_catalog.READ_LOGS, lambda request: [START, *parts[request.workload], END])
     result = run(coordinator, "compose", "-p", "shop", "logs", "--since", "24h", *options)
     assert result.stdout.splitlines() == ["web-2 | one", "db-1  | two", "db-1  | three", "web-1 | four"]

@@ -5,16 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.client.compose import pending_uploads, project_resources
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli, pending_uploads, project_resources
 from cloudless.client.compose.releases import uploads
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.model import ArtifactKind
-from cloudless.errors import Conflict, Denied
+from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import write
+from tests.unit.cli.compose.projects import accept_manifests, write
 
 
 def list_unavailable_image(coordinator, *, lost):
@@ -28,8 +27,9 @@ def steps(coordinator, monkeypatch):
     steps = []
     list_unavailable_image(coordinator, lost=True)
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse())
-    accepted = workload_pb2.ApplyWorkloadResponse()
-    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Denied("stop"))
+    coordinator.answer(
+        rpc_catalog.APPLY_WORKLOAD, lambda request: accept_manifests(request) if request.dry_run else Denied("stop")
+    )
     monkeypatch.setattr(docker_cli, "find_image", lambda image: {"Id": "id"})
     monkeypatch.setattr(docker_cli, "build", lambda *_: steps.append("build"))
     monkeypatch.setattr(project_resources, "detect_origin", lambda *_: project_resources.ImageOrigin.REGISTRY)
@@ -104,7 +104,6 @@ def test_up_warns_if_it_does_not_push_a_different_local_image(coordinator, steps
 
 @pytest.mark.parametrize("policy", ["always", "daily", "missing"])
 def test_plan_shows_a_pull_only_if_the_tag_has_moved(coordinator, cluster, compose, policy):
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.12"))
     coordinator.answer(rpc_catalog.LIST_RELEASES, rpc_catalog.LIST_RELEASES.response())
     write({"web": {"image": "x", "pull_policy": policy}})
     resolve = rpc_catalog.RESOLVE_IMAGES
@@ -123,8 +122,9 @@ def test_a_repeated_push_keeps_the_expiry_of_a_built_image(coordinator, steps, m
         expiring.extend(image in built for image in images)
         return [PushedArtifact(kind=ArtifactKind.IMAGE, namespace="shop", name="x:latest", digest="replaced")]
 
-    accepted = workload_pb2.ApplyWorkloadResponse()
-    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, lambda request: accepted if request.dry_run else Conflict("gone"))
+    coordinator.answer(
+        rpc_catalog.APPLY_WORKLOAD, lambda request: accept_manifests(request) if request.dry_run else NotFound("gone")
+    )
     monkeypatch.setattr(uploads, "push_images", push)
     write({"web": {"image": "x", **service}})
     run(coordinator, "compose", "up")

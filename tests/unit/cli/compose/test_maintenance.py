@@ -82,10 +82,6 @@ def test_an_unclear_request_is_not_sent(maintenance, coordinator, words):
     assert not list_switches(coordinator)
 
 
-def test_an_older_cluster_is_named_as_the_cause(coordinator):
-    assert "older than version 0.14" in run(coordinator, "ingress", "maintenance", "on", "shop").stderr
-
-
 def test_the_list_of_routes_shows_the_message_as_text(coordinator):
     route = {"url": "https://shop.test", "state": "MAINTENANCE", "maintenance": SITE["settings"]}
     coordinator.answer(rpc_catalog.LIST_ROUTES, pb.ListRoutesResponse(routes=[route]))

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cloudless.cli.compose.volume_placement import group_volumes
 from cloudless.client.compose.conversion_inputs import collect_file_facts
+from cloudless.client.compose.migration.takeover.volume_placement import group_volumes
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.compose.run import RunOptions, build_one_off
 from cloudless.core.compose.plan.conversion import convert

@@ -11,10 +11,7 @@ from tests.unit.cli.compose.projects import specs, write
 HOST = {"image": "x", "restart": "always", "network_mode": "host"}
 REASON = "shares a node with hub, because broker and hub use the host's network"
 
-
-@pytest.fixture(autouse=True)
-def feature_level(cluster, coordinator):
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.7"))
+pytestmark = pytest.mark.usefixtures("cluster")
 
 
 def set_tasks(coordinator, **nodes):
@@ -28,7 +25,7 @@ def plan_starts(coordinator, **nodes):
 
     def plan(request):
         starts = {
-            name: [] if "after" in spec else [{"node_id": nodes[name]}]
+            name: [] if "after" in spec and not request.skip_waits else [{"node_id": nodes[name]}]
             for name, spec in specs(request.manifest).items()
         }
         planned = [{"name": name, "action": "created", "starts": starts[name]} for name in starts]

@@ -4,17 +4,19 @@ import json
 
 import pytest
 
+from cloudless.client.compose import folder_versions
 from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.compose.names import to_hashed_name
+from cloudless.errors import Denied
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, secret_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
 
 
 @pytest.fixture(autouse=True)
-def project(coordinator, folder):
+def project(coordinator, folder, monkeypatch):
     """All is in the cluster as the files have it."""
 
     def plan(request):
@@ -32,12 +34,15 @@ def project(coordinator, folder):
     }
     hold(coordinator, *map(service, ("web", "front", "proxy", "db")))
     write(services, configs={"conf": {"file": "conf"}}, secrets={"key": {"file": "key"}})
-    digest = digest_of(encode_index(read_folder(folder / "site").index))
+    index = read_folder(folder / "site").index
+    digest = digest_of(encode_index(index))
     site = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_FOLDER, name=to_hashed_name("dir-site"), digest=digest)
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[site]))
     coordinator.answer(rpc_catalog.LIST_SECRETS, secret_pb2.ListSecretsResponse(secrets=[{"name": "key"}]))
     coordinator.answer(rpc_catalog.LIST_CONFIGS, secret_pb2.ListConfigsResponse(configs=[{"name": "conf"}]))
     coordinator.answer(rpc_catalog.GET_CONFIG, secret_pb2.GetConfigResponse(value=b"one"))
+    monkeypatch.setattr(folder_versions, "read_index", lambda *_: index)
+    coordinator.answer(rpc_catalog.COMPARE_SECRET, Denied("a viewer cannot compare secrets"))
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, plan)
 
 

@@ -2,8 +2,7 @@
 
 import pytest
 
-from cloudless.client.compose import image_platforms
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli, image_platforms
 from cloudless.client.operations.artifacts.artifact_push import to_pushed
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport import rpc_catalog

@@ -45,6 +45,6 @@ def test_links_forms_and_redirects_to_production_are_reported(coordinator, monke
     project = ProjectOptions().load()
     conversion = convert(project, DeploymentFacts(preview=PREVIEW))
     with Client([coordinator.address]) as client:
-        deployment = SimpleNamespace(client=client, project=project, conversion=conversion, namespace=PREVIEW.namespace)
-        production_links.warn_about_production_links(deployment, PREVIEW)
+        prepared = SimpleNamespace(project=project, conversion=conversion, namespace=PREVIEW.namespace)
+        production_links.warn_about_production_links(client, prepared, PREVIEW)
     assert [f"to production ({host})" in warning for warning in warnings] == ([True] if host else [])

@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from cloudless.client.compose import up
+from cloudless.client.compose import project_apply, up
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.file_index import Entry, EntryKind
 from cloudless.core.artifacts.index_encoding import encode_index
@@ -24,11 +24,6 @@ def test_history_lists_the_releases_without_a_compose_file(coordinator, compose)
     assert (newest.split()[:2], newest.split()[-3:]) == (["2", "FAILED"], ["ann", "changed", "web"])
     assert oldest.endswith("deployed before releases were recorded")
     assert json.loads(compose("-p", "shop", "history", "-o", "json").stdout)[0]["reason"] == "web keeps crashing"
-
-
-@pytest.mark.parametrize("command", ["history", "rollback"])
-def test_an_older_coordinator_results_in_an_upgrade_hint(compose, command):
-    assert "cloudless cluster upgrade --finish" in compose("-p", "shop", command, code=5).stderr
 
 
 def test_a_rollback_commits_the_release_that_it_has_previewed(coordinator, compose):
@@ -119,7 +114,7 @@ def failing_project(coordinator, cluster, monkeypatch):
     def fail(*_):
         raise RolloutFailed("web keeps crashing", hint="see the logs")
 
-    monkeypatch.setattr(up, "run_services", fail)
+    monkeypatch.setattr(project_apply, "run_services", fail)
     answer_apply(coordinator)
     answer_rollback(coordinator)
     coordinator.answer(rpc_catalog.LIST_RELEASES, HISTORY)
@@ -155,12 +150,6 @@ def test_up_never_confirms_the_volume_changes_of_its_rollback(coordinator, faili
     assert not list_committed(coordinator)
 
 
-def test_up_changes_nothing_if_the_cluster_cannot_roll_back(coordinator, cluster, compose):
-    write({"web": {"image": "app"}})
-    assert "cloudless cluster upgrade --finish" in compose("up", "-d", "--rollback-on-failure", code=5).stderr
-    assert not cluster.workloads
-
-
 def test_a_failed_deployment_names_the_rollback_command(coordinator, failing_project):
     done = run(coordinator, "compose", "up", "-d")
     assert done.exit_code == 10
@@ -187,9 +176,9 @@ def test_only_down_with_volumes_for_the_whole_project_deletes_the_history(coordi
     assert ("deleted the project's history of 2 releases" in done.stderr) is is_deleted
 
 
-@pytest.mark.parametrize(("step", "continues"), [("upload_folders", False), ("run_services", True)])
+@pytest.mark.parametrize(("step", "continues"), [("upload_folders", False), ("wait_for_services", True)])
 def test_an_interrupted_up_reports_whether_the_deployment_continues(coordinator, cluster, monkeypatch, step, continues):
-    def interrupt(*_):
+    def interrupt(*_, **__):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(up, step, interrupt)

@@ -6,7 +6,6 @@ import pytest
 
 from cloudless.client.operations.network import request_log
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.v1.network_pb2 import ListRoutesResponse
 from cloudless.rpc.v1.request_log_pb2 import ListRequestsResponse, RequestLine
 from tests.unit.cli.commands_fixtures import run
@@ -121,14 +120,6 @@ def test_an_empty_result_is_explained(coordinator, name, reason):
     coordinator.answer(rpc_catalog.LIST_ROUTES, ListRoutesResponse(routes=[{"workload": "web"}]))
     result = run(coordinator, "workload", "logs", f"shop/{name}", "--requests", "--status", "500")
     assert (result.exit_code, result.stdout, reason in result.stderr) == (0, "", True)
-
-
-def test_an_older_coordinator_is_named(coordinator):
-    def reject(request):
-        raise MethodNotAllowed("unknown method")
-
-    coordinator.answer(rpc_catalog.LIST_REQUESTS, reject)
-    assert "older than version 0.14" in run(coordinator, "logs", "--id", ID).stderr
 
 
 @pytest.mark.parametrize(

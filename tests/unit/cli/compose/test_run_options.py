@@ -9,7 +9,7 @@ from cloudless.cli.compose import run as terminal_run
 from cloudless.client.compose.releases import uploads
 from cloudless.client.compose.service_tasks import run_volumes
 from tests.unit.cli.commands_fixtures import run as run_cli
-from tests.unit.cli.compose.bind_mounts_fixtures import set_level, set_local_node
+from tests.unit.cli.compose.bind_mounts_fixtures import set_local_node
 from tests.unit.cli.compose.projects import hold, service, write
 
 
@@ -27,7 +27,7 @@ def pushed(monkeypatch):
 def run(compose, cluster, pushed, monkeypatch):
     """Return the spec of the one-off task and the command's error output. The task is not started."""
     specs = []
-    monkeypatch.setattr(terminal_run, "start_one_off", lambda *args: nullcontext(specs.append(args[2]["spec"])))
+    monkeypatch.setattr(terminal_run, "start_one_off", lambda *args: nullcontext(specs.append(args[-1]["spec"])))
     monkeypatch.setattr(terminal_run, "follow_task", lambda *_: 0)
 
     def run_command(*words):
@@ -81,7 +81,6 @@ def test_a_writable_path_of_the_project_uses_the_volume_of_the_project(run, fold
 
 
 def test_a_project_with_bind_mounts_mounts_the_local_path_itself(run, compose, coordinator, folder):
-    set_level(coordinator, "0.7")
     set_local_node(coordinator, "n1")
     write({"web": {"image": "x"}, "db": {"image": "x", "volumes": ["./data:/data"]}})
     compose("up", "-d", "--bind-mounts")

@@ -21,7 +21,6 @@ FILE = "services: {web: {image: app}}\n"
 @pytest.fixture(autouse=True)
 def _project(coordinator, cluster, folder, monkeypatch):
     (folder / "compose.yaml").write_text(FILE)
-    coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level="0.12"))
     monkeypatch.setattr(release_wait, "run_services", lambda *_, **__: None)
     answer_apply(coordinator)
 
@@ -34,19 +33,18 @@ def answer_decision(coordinator, state, status="FAILED", **fields):
 
 
 @pytest.mark.parametrize(
-    ("default", "line", "is_safe", "suggests"),
+    ("line", "is_safe"),
     [
-        (True, "", True, False),
-        (False, "", False, True),
-        (False, "x-cloudless: {safeReleases: true}", True, False),
-        (True, "x-cloudless: {safeReleases: false}", False, False),
-        (True, "x-cloudless: &shared {priority: 1}", True, False),
+        ("", True),
+        ("x-cloudless: {safeReleases: true}", True),
+        ("x-cloudless: {safeReleases: false}", False),
+        ("x-cloudless: &shared {priority: 1}", True),
     ],
 )
-def test_the_file_overrides_the_default(coordinator, compose, folder, default, line, is_safe, suggests):
+def test_only_the_file_turns_safe_releases_off(coordinator, compose, folder, line, is_safe):
     (folder / "compose.yaml").write_text(FILE + line)
-    coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(safe_releases=default))
-    assert ("`x-cloudless: {safeReleases: true}`" in compose("up", "-d").stderr) is suggests
+    coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(safe_releases=False))
+    compose("up", "-d")
     manifest = yaml.safe_load(asked(coordinator, rpc_catalog.APPLY_WORKLOAD)[-1].manifest)
     assert manifest["spec"]["rollout"].get("rollbackRelease", False) is is_safe
 

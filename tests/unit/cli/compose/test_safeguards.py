@@ -8,14 +8,13 @@ import pytest
 
 from cloudless.client.compose import project_resources
 from cloudless.client.compose.identity import git_checkout
-from cloudless.client.compose.releases import uploads
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.model import ArtifactKind
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import write
+from tests.unit.cli.compose.projects import LEVEL, write
 
 GIT = shutil.which("git")
 CLUSTER_ID = "0123456789012e45"
@@ -35,7 +34,7 @@ def releases(cluster, coordinator):
             recorded.insert(0, ReleaseSummary(number=len(recorded) + 1, source=request.source))
         return cluster._apply(request)
 
-    status = rpc_catalog.GET_STATUS.response(feature_level="0.13", header={"cluster_id": CLUSTER_ID})
+    status = rpc_catalog.GET_STATUS.response(feature_level=LEVEL, header={"cluster_id": CLUSTER_ID})
     coordinator.answer(rpc_catalog.GET_STATUS, status)
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
     coordinator.answer(rpc_catalog.LIST_RELEASES, lambda _: rpc_catalog.LIST_RELEASES.response(releases=recorded))
@@ -315,10 +314,12 @@ def test_unknown_ancestry_raises_nothing(up, git, releases, commit):
     assert "older" not in up("")
 
 
-@pytest.mark.parametrize("step", ["report_lost_images", "create_bound_directories"])
+@pytest.mark.parametrize("step", ["up.store_new_values", "up.create_bound_directories"])
 def test_a_release_that_is_submitted_meanwhile_is_not_replaced(coordinator, releases, monkeypatch, step):
     write({"web": {"image": "x"}})
-    monkeypatch.setattr(uploads, step, lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci")))
+    monkeypatch.setattr(
+        f"cloudless.client.compose.{step}", lambda *_: releases.append(ReleaseSummary(number=1, created_by="ci"))
+    )
     done = run(coordinator, "compose", "up", "-d")
     assert "release 1 (by ci) was submitted while this command was running" in done.stderr
     assert (done.exit_code, len(releases)) == (5, 1)
@@ -373,23 +374,18 @@ def test_a_selected_service_is_compared_only_with_its_own_releases(up, git, rele
     assert ("older-commit" in up("", "web", code=code)) == bool(code)
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
-def test_an_upload_that_was_replaced_or_has_expired_is_pushed_again(up, cluster, coordinator, monkeypatch, level):
+def test_an_upload_that_has_expired_is_pushed_again(up, cluster, coordinator, monkeypatch):
     digests = ["second", "first"]
 
     def push(client, namespace, name, tree, pending):
-        assert pending == (level == "0.14")
+        assert pending
         return PushedArtifact(kind=ArtifactKind.FOLDER, namespace=namespace, name=name, digest=digests.pop())
 
     def apply(request):
-        if "first" in request.if_newest_digests:
-            raise Conflict("the folder was replaced")
         if any(upload.version == "first" for upload in request.uploads):
             raise NotFound("the folder is no longer stored")
         return cluster._apply(request)
 
-    status = rpc_catalog.GET_STATUS.response(feature_level=level, header={"cluster_id": CLUSTER_ID})
-    coordinator.answer(rpc_catalog.GET_STATUS, status)
     monkeypatch.setattr(project_resources, "push_folder_tree", push)
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
     Path("site").mkdir()

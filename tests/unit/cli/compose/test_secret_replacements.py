@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import MethodNotAllowed
+from cloudless.errors import Denied
 from tests.unit.cli.compose.projects import write
 
 KEY = ("shop", "pw")
@@ -31,8 +31,8 @@ def test_a_value_that_a_foreign_workload_uses_is_not_replaced(compose, cluster, 
     assert getattr(cluster, kind)[KEY] == [b"production"]
 
 
-def test_an_older_cluster_keeps_a_secret_that_a_foreign_workload_uses(compose, cluster, coordinator, folder):
-    coordinator.answer(rpc_catalog.COMPARE_SECRET, MethodNotAllowed("not implemented"))
+def test_a_secret_that_cannot_be_compared_is_kept_if_a_foreign_workload_uses_it(compose, cluster, coordinator, folder):
+    coordinator.answer(rpc_catalog.COMPARE_SECRET, Denied("not allowed"))
     add_foreign_user(cluster, "secrets")
     write_project(folder, "secrets", "dev")
     assert "skipped updating secret pw" in compose("up", "-d").stderr

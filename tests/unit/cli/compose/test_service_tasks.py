@@ -7,9 +7,10 @@ import pytest
 import yaml
 
 from cloudless.client.compose.service_tasks.copy_selection import parse_arguments
+from cloudless.client.transport import rpc_catalog
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.compose.names import PART_LENGTH_MAX, STOPPED_ANNOTATION, to_hashed_name
-from cloudless.errors import UserError
+from cloudless.errors import AgentUnreachable, UserError
 from tests.unit.cli.compose.projects import asked, service, write
 from tests.unit.cli.compose.service_tasks_fixtures import deploy as deploy
 from tests.unit.cli.compose.service_tasks_fixtures import task
@@ -58,7 +59,8 @@ def test_the_long_timeout_option_extends_but_never_shortens_a_grace_period(compo
     assert [write for write in list_writes(coordinator) if isinstance(write, tuple)] == [("db-0", 120)]
 
 
-def test_the_long_timeout_option_still_works_with_an_older_coordinator(compose, shop):
+def test_an_unreachable_agent_does_not_fail_the_long_timeout_option(compose, coordinator, shop):
+    coordinator.answer(rpc_catalog.SET_TASK_STOP_TIMEOUT, AgentUnreachable("no connection"))
     assert "task db-0 keeps its `stop_grace_period`" in compose("down", "--timeout", "120").stderr
     assert not shop
 
@@ -235,14 +237,13 @@ def test_cp_does_not_send_standard_input_to_only_one_of_several_replicas(compose
     assert "select a replica with --index" in compose("cp", "-", "web:/tmp", code=5).stderr
 
 
-@pytest.mark.parametrize(("value", "is_different"), [("never", True), ("missing", False)])
-def test_the_pull_option_does_not_change_the_task_template(compose, cluster, value, is_different):
+@pytest.mark.parametrize("value", ["never", "missing"])
+def test_the_pull_option_does_not_change_the_task_template(compose, cluster, value):
     write({"web": {"image": "nginx"}})
     compose("up", "-d")
     before = copy.deepcopy(cluster.workloads["shop", "web"]["spec"])
-    stderr = compose("up", "-d", "--pull", value).stderr
+    compose("up", "-d", "--pull", value)
     assert cluster.workloads["shop", "web"]["spec"] == before
-    assert (f"set `pull_policy: {value}`" in stderr) == is_different
 
 
 def test_a_service_in_a_placement_group_is_pulled_on_every_node(compose, coordinator, cluster):

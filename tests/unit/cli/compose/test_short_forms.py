@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.client.compose import status, up
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli, project_apply, status
 from cloudless.client.compose.releases import uploads
 from cloudless.client.transport import rpc_catalog
 from tests.unit.cli.commands_fixtures import run
@@ -65,7 +64,7 @@ def test_ctrl_c_during_the_wait_changes_nothing(cloudless, coordinator, monkeypa
         coordinator.requests.clear()
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(up, "run_services", interrupt)
+    monkeypatch.setattr(project_apply, "run_services", interrupt)
     assert "the deployment continues" in cloudless("up", code=130).stderr
     assert not has_written(coordinator)
 

@@ -10,11 +10,11 @@ import pytest
 
 import cloudless
 from cloudless.adapters.host.procfs import boot_id
-from cloudless.cli.compose import docker_takeover
 from cloudless.cli.options import confirmation
-from cloudless.client.compose import project_resources, up
-from cloudless.client.compose.local_docker import docker_cli, docker_project
-from cloudless.client.compose.safeguards.local_docker_data import find_local_project
+from cloudless.client.compose import docker_cli, project_resources, up
+from cloudless.client.compose.migration.local_docker import docker_project
+from cloudless.client.compose.migration.takeover import operation as takeover
+from cloudless.client.compose.migration.takeover.local_project import find_local_project
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
@@ -22,7 +22,7 @@ from cloudless.core.model import PreviewRecord
 from cloudless.errors import Conflict, NoSpace
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import asked, has_written, hold, service, write
+from tests.unit.cli.compose.projects import accept_manifests, asked, has_written, hold, service, write
 from tests.waiting import NEVER_S
 
 UP = ("compose", "up", "-d")
@@ -53,7 +53,7 @@ def orders(tmp_path, coordinator, monkeypatch):
     )
     (tmp_path / "bin/docker").chmod(0o755)
     (tmp_path / "orders").touch()
-    monkeypatch.setattr(docker_takeover, "preload_images", lambda *_: None)
+    monkeypatch.setattr(takeover, "preload_images", lambda *_: None)
     db = {"image": "x", "volumes": ["a:/a", "b:/b"]}
     write({"web": {"image": "x", "depends_on": ["db"]}, "db": db}, volumes={"a": None, "b": None})
     plans = [{"name": "db", "starts": [{"node_id": "n2"}]}, {"name": "web"}]
@@ -79,7 +79,7 @@ def test_a_copy_that_fails_brings_the_old_containers_back_and_removes_the_others
         hold(coordinator, volumes=["a"])
         return node_id
 
-    monkeypatch.setattr(docker_takeover, "import_volume", import_volume)
+    monkeypatch.setattr(takeover, "import_volume", import_volume)
     assert run(coordinator, *UP, "--take-over").exit_code == code
     assert orders()[-2:] == ["start old-db", "start old-web"]
     assert [one.name for one in asked(coordinator, rpc_catalog.DELETE_VOLUME)] == ["a"]
@@ -92,12 +92,12 @@ def test_once_a_new_service_is_reached_from_outside_its_data_are_not_deleted(coo
 
     def apply(request):
         if request.dry_run:
-            return workload_pb2.ApplyWorkloadResponse()
+            return accept_manifests(request)
         hold(coordinator, web, volumes=["a", "b"])
         return NoSpace("the answer is lost")
 
     coordinator.answer(rpc_catalog.APPLY_WORKLOAD, apply)
-    monkeypatch.setattr(docker_takeover, "import_volume", lambda *_: None)
+    monkeypatch.setattr(takeover, "import_volume", lambda *_: None)
     done = run(coordinator, *UP, "--take-over")
     assert orders() == ["stop old-web", "stop old-db"]
     assert not asked(coordinator, rpc_catalog.DELETE_VOLUME)
@@ -111,7 +111,7 @@ def test_a_second_move_at_the_same_time_touches_nothing(coordinator, orders, mon
         fill_disk()
 
     second = []
-    monkeypatch.setattr(docker_takeover, "import_volume", import_volume)
+    monkeypatch.setattr(takeover, "import_volume", import_volume)
     assert (run(coordinator, *UP, "--take-over").exit_code, second) == (3, [5])
 
 
@@ -152,7 +152,7 @@ def test_no_service_starts_on_the_files_of_its_running_container(coordinator, on
 def test_no_container_starts_again_on_the_files_of_a_service_that_may_run(coordinator, orders, on_a_path):
     def apply(request):
         if request.dry_run:
-            return workload_pb2.ApplyWorkloadResponse()
+            return accept_manifests(request)
         coordinator.answer(rpc_catalog.LIST_WORKLOADS, NoSpace("no answer"))
         return NoSpace("the answer is lost")
 
@@ -174,7 +174,7 @@ def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(co
     (folder / "pg/closed").touch()
     write({"db": {"image": "x", "volumes": ["./pg:/pg"]}, "web": {"image": "x"}})
     monkeypatch.setattr(os, "access", lambda path, *rest: not str(path).endswith("/closed") and access(path, *rest))
-    monkeypatch.setattr(docker_takeover, "import_volume", import_volume)
+    monkeypatch.setattr(takeover, "import_volume", import_volume)
     monkeypatch.setattr(project_resources, "push_folder_tree", push_folder)
     assert f"volumes to take over: {folder}/pg" in run(coordinator, *UP, "--take-over").stderr
     assert pushed == [{}]
@@ -204,14 +204,13 @@ PG = "f" * 64
 def take_over(coordinator, orders, tmp_path, monkeypatch):
     """The old `db` has data in an anonymous volume at /pg/data. Return the Docker volumes of each import."""
 
-    def prepare(db, level="0.4", labels=None, declared=("/pg/data",)):
+    def prepare(db, labels=None, declared=("/pg/data",)):
         old = container("db") | {"Image": "old", "Mounts": [{"Type": "volume", "Name": PG, "Destination": "/pg/data"}]}
         old["Config"]["Labels"] |= {f"com.docker.compose.{key}": value for key, value in (labels or {}).items()}
         script = tmp_path / "bin/docker"
         script.write_text(script.read_text().replace(json.dumps(container("db")), json.dumps(old)))
         image = {"Config": {"Volumes": dict.fromkeys(declared)}}
         monkeypatch.setattr(docker_cli, "find_image", lambda name: image if name == "old" else None)
-        coordinator.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=level))
         write({"db": {"image": "x", **db}, "web": {"image": "x"}}, volumes={"a": None, "new": None})
         return imports
 
@@ -223,8 +222,8 @@ def take_over(coordinator, orders, tmp_path, monkeypatch):
     imports = {}
     monkeypatch.setattr(docker_project, "contains_data", lambda *_: True)
     monkeypatch.setattr(docker_project, "read_volumes", nullcontext)
-    monkeypatch.setattr(docker_takeover, "import_volume", import_volume)
-    monkeypatch.setattr(up, "apply_and_start", lambda *_: {})
+    monkeypatch.setattr(takeover, "import_volume", import_volume)
+    monkeypatch.setattr(up, "wait_for_services", lambda *_: None)
     return prepare
 
 
@@ -253,11 +252,8 @@ def test_an_anonymous_volume_that_the_service_no_longer_has_is_only_listed(coord
     assert "the data at /pg/data in container old-db will not be copied" in done.stderr
 
 
-@pytest.mark.parametrize(("db", "level"), [({}, "0.3"), ({"volumes": ["new:/pg"]}, "0.4")])
-def test_an_anonymous_volume_that_cannot_be_copied_needs_a_confirmation(
-    coordinator, orders, take_over, monkeypatch, db, level
-):
-    take_over(db, level)
+def test_an_anonymous_volume_that_cannot_be_copied_needs_a_confirmation(coordinator, orders, take_over, monkeypatch):
+    take_over({"volumes": ["new:/pg"]})
     done = run(coordinator, *UP, "--take-over")
     assert (done.exit_code, has_written(coordinator), orders()) == (5, False, [])
     assert "mount a new named volume at the same path in the Compose file" in done.stderr
@@ -296,7 +292,7 @@ def test_the_library_does_not_leave_data_in_the_local_docker_behind_without_a_co
 
 
 def test_a_preview_ignores_the_data_in_the_local_docker(orders):
-    assert find_local_project(SimpleNamespace(preview=PreviewRecord(namespace="shop--pr-1"))) is None
+    assert find_local_project(None, SimpleNamespace(preview=PreviewRecord(namespace="shop--pr-1"))) is None
 
 
 @pytest.mark.parametrize(("options", "code"), [((), 5), (("--take-over",), 3), (("--no-take-over",), 0)])

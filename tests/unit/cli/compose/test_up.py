@@ -11,7 +11,7 @@ from cloudless.core.compose.names import to_hashed_name
 from cloudless.errors import Conflict, Denied, FieldViolation, RolloutFailed
 from cloudless.rpc.v1 import artifact_pb2, node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
-from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
+from tests.unit.cli.compose.projects import accept_manifests, has_written, hold, service, write
 from tests.unit.cli.compose.up_fixtures import plan
 
 
@@ -78,13 +78,9 @@ def test_no_workload_of_somebody_else_is_taken_over(coordinator, project, words)
 
 
 def test_a_port_that_a_coordinator_refuses_is_laid_to_its_line(coordinator):
-    def judge(request):
-        published = [one.get("publish") for spec in specs(request.manifest).values() for one in spec["ports"]]
-        if 8080 in published or published.count(81) > 1:
-            return Conflict("it is taken")
-        return workload_pb2.ApplyWorkloadResponse()
-
-    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, judge)
+    taken = {"shop/a": "spec.ports[1].publish", "shop/b": "spec.ports[0].publish"}
+    problems = [FieldViolation(field, "it is taken", workload=workload) for workload, field in taken.items()]
+    coordinator.answer(rpc_catalog.APPLY_WORKLOAD, Conflict("it is taken", problems=problems))
     write({"a": {"build": ".", "ports": ["81:1", "8080:2"]}, "b": {"image": "x", "ports": ["81:1"]}})
     done = run(coordinator, "compose", "up")
     assert (done.exit_code, has_written(coordinator)) == (5, False)
@@ -114,10 +110,10 @@ def test_problems_with_a_workload_are_mapped_to_lines_without_more_requests(coor
 
 
 def test_what_is_denied_is_laid_to_its_service(coordinator):
-    denied = Denied("not here", hint="ask an admin")
+    denied = Denied("not here", hint="ask an admin", problems=[FieldViolation("", "not here", workload="shop/b")])
     coordinator.answer(
         rpc_catalog.APPLY_WORKLOAD,
-        lambda request: denied if "privileged" in request.manifest else workload_pb2.ApplyWorkloadResponse(),
+        lambda request: denied if "privileged" in request.manifest else accept_manifests(request),
     )
     write({"a": {"image": "x"}, "b": {"image": "x", "privileged": True}})
     done = run(coordinator, "compose", "up")
@@ -134,7 +130,7 @@ def test_a_build_without_docker_says_what_to_do(coordinator):
 @pytest.mark.parametrize(("web", "is_told"), [({}, True), ({"build": "."}, False), ({"pull_policy": "always"}, False)])
 def test_a_pushed_image_that_is_no_longer_built_is_named(coordinator, web, is_told):
     def judge(request):
-        return workload_pb2.ApplyWorkloadResponse() if request.dry_run else Denied("this is far enough")
+        return accept_manifests(request) if request.dry_run else Denied("this is far enough")
 
     pushed = artifact_pb2.Artifact(kind=objects_pb2.ARTIFACT_KIND_IMAGE, name="x:latest", node_ids=["n1"])
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[pushed]))
@@ -170,12 +166,11 @@ def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, mon
         tasks.append(task("new"))
         if code:
             raise RolloutFailed("it has failed")
-        return {}
 
     tasks = [task("old")]
     coordinator.answer(rpc_catalog.LIST_TASKS, lambda _: workload_pb2.ListTasksResponse(tasks=tasks))
-    monkeypatch.setattr(up, "upload_folders", lambda *_: None)
-    monkeypatch.setattr(up, "apply_and_start", start)
+    monkeypatch.setattr(up, "upload_folders", lambda *_, **__: [])
+    monkeypatch.setattr(up, "wait_for_services", start)
     write({"web": {"image": "x", "volumes": ["./data:/data"]}})
     done = run(coordinator, "compose", "up", "-d")
     assert done.exit_code == code

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.safeguards import anonymous_volumes
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -286,6 +286,10 @@ def test_the_prompt_names_the_cluster_the_namespace_and_the_size(compose, coordi
     assert all(part in prompt for part in (coordinator.address, "Namespace: shop", " MB"))
 
 
+def list_started(coordinator):
+    return list(asked(coordinator, rpc_catalog.APPLY_WORKLOAD)[-1].compose.starts)
+
+
 def test_renewal_stops_the_named_service_and_deletes_only_its_anonymous_volumes(compose, cluster, coordinator):
     web = {"image": "x", "volumes": ["data:/data", "/cache"], "depends_on": ["db"]}
     write({"web": web, "db": {"image": "x", "volumes": ["/db"]}}, volumes={"data": None})
@@ -298,7 +302,7 @@ def test_renewal_stops_the_named_service_and_deletes_only_its_anonymous_volumes(
     stop = next(request for request in asked(coordinator, rpc_catalog.APPLY_WORKLOAD) if not request.dry_run)
     assert "replicas: 0" in stop.manifest
     assert coordinator.requests.index(stop) < coordinator.requests.index(deletions[0])
-    assert [request.name for request in asked(coordinator, rpc_catalog.UPDATE_ROLLOUT)] == ["web"]
+    assert list_started(coordinator) == ["web"]
 
 
 def lose_connection():
@@ -343,7 +347,7 @@ def test_renewal_continues_if_a_concurrent_command_has_deleted_the_volume(compos
     compose(*UP)
     coordinator.answer(rpc_catalog.DELETE_VOLUME, NotFound("there is no such volume"))
     compose(*UP, "-V", "-y")
-    assert [request.name for request in asked(coordinator, rpc_catalog.UPDATE_ROLLOUT)] == ["db"]
+    assert list_started(coordinator) == ["db"]
 
 
 def test_warnings_of_the_dry_run_are_printed_once_and_before_any_change(compose, cluster, coordinator):

@@ -2,15 +2,12 @@
 
 from dataclasses import replace
 
-import pytest
-
 from cloudless.client.compose.writable_folders import local_databases
 from cloudless.rpc.v1.database_check_pb2 import FindDatabasesResponse
 from tests.unit.core.compose.plan.states import desire
 
 
-@pytest.mark.parametrize(("level", "withheld"), [("0.13", {}), ("0.14", {"dump.rdb": "Redis"})])
-def test_a_snapshot_is_withheld_from_its_feature_level(tmp_path, folder, monkeypatch, level, withheld):
+def test_a_snapshot_is_withheld_if_the_volume_has_its_own(tmp_path, folder, monkeypatch):
     (folder / "data").mkdir()
     (folder / "data/dump.rdb").write_text("REDIS")
     conversion = desire(tmp_path, {"redis": {"volumes": ["./data:/data"]}}).conversion
@@ -19,5 +16,5 @@ def test_a_snapshot_is_withheld_from_its_feature_level(tmp_path, folder, monkeyp
     monkeypatch.setattr(local_databases, "search_volumes", lambda *_: {name: stored})
     folders = conversion.prerequisites.folders
     folders[name] = replace(folders[name], missing=False)
-    local_databases.LocalDatabases(None, "shop", [name], level).mark_folders(conversion)
-    assert folders[name].databases == withheld
+    local_databases.LocalDatabases(None, "shop", [name]).mark_folders(conversion)
+    assert folders[name].databases == {"dump.rdb": "Redis"}

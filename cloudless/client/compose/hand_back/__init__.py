@@ -1,8 +1,0 @@
-"""Implement `compose down --hand-back`, and the return of a handed-back project to the cluster.
-
-::
-
-    check    stop services,        store the    keep the old local data,    remove services,
-             download archives     record       install the archives        complete the record
-             `- undone on failure -'`------------ continued by a repeated command ------------'
-"""

@@ -1,1 +1,0 @@
-"""Access the Docker engine of this machine: its CLI, its images and its Compose projects."""
