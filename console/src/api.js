@@ -14,9 +14,6 @@ export class ApiError extends Error {
     this.problems = problem.problems || [];
     this.retryable = Boolean(problem.retryable);
   }
-
-  // Return whether the error is about a parameter, for example one that an older coordinator does not support.
-  rejects(parameter) { return this.problems.some(({ field }) => field === parameter); }
 }
 
 // Store the access token and reload the page when the token changes. `cloudless console` passes the token once in the

@@ -101,11 +101,7 @@ export class Feed {
     }
     gone.forEach((id) => this._store.dropTask(id));
     this._store.dropRollouts((id) => !this._store.workloads.has(id));
-    const response = await get("/v1/events", { limit: 1000, consistency: "CONSISTENCY_STALE" }, { signal }).catch((error) => {
-      // Coordinators older than 0.5 deny events to users who are restricted to namespaces.
-      if (error.status !== 403) throw error;
-      return {};
-    });
+    const response = await get("/v1/events", { limit: 1000, consistency: "CONSISTENCY_STALE" }, { signal });
     addEvents(this._store, response.events ?? []);
     this._store.set("listed", true);
     this._hear(header);

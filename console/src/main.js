@@ -15,7 +15,6 @@ import { Refresh } from "./refresh.js";
 import { Router } from "./router.js";
 import { CLUSTER_TABS, ROUTES } from "./routes.js";
 import { showNavigation } from "./shell/navigation.js";
-import { showUpgradeBanner } from "./shell/upgrade_banner.js";
 import { Store } from "./store.js";
 import * as theme from "./theme.js";
 
@@ -138,7 +137,6 @@ addEventListener("sign-in-required", requireSignIn);
 addEventListener("online", () => feed.hurry());
 store.on("link", showLink);
 store.on("status", showLink);
-store.on("status", () => showUpgradeBanner($("upgrade"), store.status));
 setInterval(showLink, 1000);
 waitForAccess().then(async (granted) => {
   if (!granted) return;

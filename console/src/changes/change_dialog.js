@@ -6,7 +6,6 @@
 import { ApiError, call, newKey } from "../api.js";
 import { describe, DialogFlow } from "../dialog.js";
 import { h } from "../dom.js";
-import { findChangedObject } from "../legacy_messages.js";
 import { button, notice } from "../ui/components.js";
 import { formatMessage } from "./plan.js";
 
@@ -68,7 +67,7 @@ function explainLoadError(error) {
 
 function explainApplyError(error, reviewAgain) {
   if (error.code === "conflict") {
-    const changed = findChangedObject(error);
+    const changed = /^revision-mismatch\/(.+)/.exec(error.reasonCode)?.[1];
     return notice("bad",
       h("p", {}, "Your change was not applied, because it conflicts with another change or the current state."),
       h("p", {}, changed ? `The ${changed} has changed since this plan.` : formatMessage(error.message)),

@@ -71,15 +71,9 @@ async function planManifest(manifest, namespace) {
   }
 }
 
-// A coordinator that does not have the method also rejects no risk.
 async function findRisks(manifest) {
-  try {
-    const options = { body: { manifest, recordEdits: true }, ...RISK_CHECK };
-    return (await call("POST", "/v1/WorkloadService/FindRisks", options)).risks;
-  } catch (error) {
-    if (![404, 405].includes(error.status)) throw error;
-    return [];
-  }
+  const options = { body: { manifest, recordEdits: true }, ...RISK_CHECK };
+  return (await call("POST", "/v1/WorkloadService/FindRisks", options)).risks;
 }
 
 function describeEditConflict(plan, name, revision) {

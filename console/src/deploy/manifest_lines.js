@@ -1,12 +1,10 @@
 // Find the fields in the text of a manifest. Only the indentation is read, so for flow syntax and for a missing field,
 // the result is the line of the nearest parent.
 
-import { getErrorLine } from "../legacy_messages.js";
-
 // Return the line number, or 0 if it is unknown.
-export function findLine(text, { field = "", message, line, workload = "" }) {
+export function findLine(text, { field = "", line = 0, workload = "" }) {
   const [, number, path] = /^(?:document (\d+)(?:: )?)?(.*)$/s.exec(field);
-  if (!path && !number) return getErrorLine({ message, line });
+  if (!path && !number) return line;
   const documents = listDocuments(text);
   const candidates = number ? documents.slice(number - 1, number) : selectDocuments(documents, workload);
   if (candidates.length !== 1) return 0;

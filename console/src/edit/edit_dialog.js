@@ -1,7 +1,7 @@
 // Plan and apply an edit of a workload's variables, image, replicas or routes.
 
 import { call } from "../api.js";
-import { InputError, openChangeDialog } from "../changes/change_dialog.js";
+import { openChangeDialog } from "../changes/change_dialog.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
 import { RISK_CHECK, withRisks } from "../changes/risks.js";
 import { liveRollout } from "../changes/rollout.js";
@@ -14,7 +14,6 @@ const CONCURRENT_EDIT = "The workload has changed since you opened this form. Th
 const SAVED_NOTE = "This edit is also saved in the project's stored files, so the next deployment from the console " +
   "keeps it.";
 const SHARED_NOTE = "Several services share this value in the Compose file, so all of them will change.";
-const UPGRADE_NEEDED = "This action requires coordinators of version 0.12 or later. Upgrade the cluster first.";
 
 // `buildForm(record)` returns {element, read()}, where `read` returns the fields of an EditWorkloadRequest.
 export function openEditDialog(context, target, title, buildForm) {
@@ -45,7 +44,6 @@ export async function previewEdit(context, target, edit, action) {
   const path = `${pathOf(target)}/edit`;
   const response = await call("POST", path, { body: { ...edit, dryRun: true }, ...RISK_CHECK });
   const { plan, otherPlans = [], revision, planToken } = response;
-  if (!planToken && (edit.route || "running" in edit)) throw new InputError(UPGRADE_NEEDED);
   const plans = [plan, ...otherPlans].filter((planned) => planned.action !== "unchanged");
   if (!plans.length) return null;
   return withRisks({

@@ -69,14 +69,9 @@ export class HistoryPanel {
     this._diagnosis?.end();
   }
 
-  async _read(parameters, signal) {
+  _read(parameters, signal) {
     const responseTimes = parameters.namespace ? true : undefined;
-    try {
-      return await get(this._path, { ...parameters, responseTimes }, { signal });
-    } catch (error) {
-      if (!error.rejects?.("responseTimes")) throw error;
-      return get(this._path, parameters, { signal });
-    }
+    return get(this._path, { ...parameters, responseTimes }, { signal });
   }
 
   _show(history) {

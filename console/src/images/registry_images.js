@@ -43,7 +43,7 @@ export function registryImageSection(context, namespace) {
   function load(signal) {
     const query = { namespace, refresh, consistency: "CONSISTENCY_STALE" };
     refresh = false;
-    return get("/v1/deployed-images", query, { signal }).catch(ignoreOldCoordinator);
+    return get("/v1/deployed-images", query, { signal });
   }
 
   function checkNow() {
@@ -84,10 +84,4 @@ function stateCell({ state, notes }) {
 function updateButton(context, { namespace, image, state }, onOutcome) {
   const open = () => openLazily("images/update_dialog.js#openTagUpdate", context, { namespace, image }, onOutcome);
   return state === "outdated" && button("Deploy update", open, { label: `Deploy update of ${image}` });
-}
-
-/** @param {Error & {status?: number}} error */
-function ignoreOldCoordinator(error) {
-  if (error.status === 404) return {};
-  throw error;
 }

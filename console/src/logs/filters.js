@@ -3,13 +3,11 @@
 import { h } from "../dom.js";
 import { stateOf } from "../fold.js";
 import { moment } from "../format.js";
-import { hasReached } from "../shell/upgrade_banner.js";
 import { field, readFields } from "../ui/fields.js";
 import { setOptions } from "../ui/options.js";
 
 export const TYPING_DELAY_MS = 400;
 const CONTEXT_MS = 5000;
-const UNTIL_LEVEL = "0.14";
 export const RANGES = [
   ["", "Any time"], ["900", "Last 15 minutes"], ["3600", "Last hour"], ["21600", "Last 6 hours"],
   ["86400", "Last 24 hours"], ["604800", "Last 7 days"], ["custom", "Custom"],
@@ -63,7 +61,6 @@ export class LogFilters {
     return {
       ...selection, attempt: selection.task ? attempt : "", sinceS: Number(range) || undefined,
       fromMs: Number(from), toMs: to ? Number(to) + 999 : undefined,
-      supportsUntil: hasReached(this._store.status?.featureLevel ?? "", UNTIL_LEVEL),
     };
   }
 

@@ -1,7 +1,7 @@
 // Read the logs of a project, workload or task, including earlier attempts and removed tasks.
 //
-// A selection is {namespace, workload, task, attempt, search, sinceS, fromMs, toMs, supportsUntil}. The search is applied
-// here, while the logs are streamed. So is the end of the time range, unless all nodes support it.
+// A selection is {namespace, workload, task, attempt, search, sinceS, fromMs, toMs}. The search is applied here, while
+// the logs are streamed.
 
 import { ApiError, decodeBytes, open, query } from "../api.js";
 import { events } from "../events.js";
@@ -53,10 +53,10 @@ function describeWarning({ notice, tasksLeftOut, stream, taskId, data }) {
   return stream === "error" ? `task ${taskId}: ${new TextDecoder().decode(decodeBytes(data))}` : notice;
 }
 
-function buildUrl({ namespace, workload, task, attempt, sinceS, fromMs, toMs, supportsUntil }, tailLines, follow) {
+function buildUrl({ namespace, workload, task, attempt, sinceS, fromMs, toMs }, tailLines, follow) {
   const values = { history: true, batched: true, tailLines, follow, sinceS };
   if (fromMs) values.sinceS = Math.min(SINCE_MAX_S, Math.max(1, (Date.now() - fromMs + CLOCK_SKEW_MS) / 1000));
-  if (toMs > 0 && supportsUntil) values.untilMs = toMs + 1;
+  if (toMs > 0) values.untilMs = toMs + 1;
   if (task) return `/v1/tasks/${encodeURIComponent(task)}/logs${query({ ...values, namespace, attempt })}`;
   if (!workload) return `/v1/logs${query({ ...values, namespace, allWorkloads: true })}`;
   return `/v1/workloads/${encodeURIComponent(namespace)}/${encodeURIComponent(workload)}/logs${query(values)}`;

@@ -6,9 +6,6 @@ import { poll } from "../ui/poll.js";
 /** @typedef {Target & {project: string, expiresAtMs: string}} PreviewRecord */
 /** @typedef {{record: PreviewRecord, url: string, state: string, awaitedNodeIds: string[]}} Preview */
 
-// During an upgrade, a request can reach a coordinator without the RPC.
-const UNSUPPORTED_STATUSES = [404, 501];
-
 /**
  * Resolves after the first read, even if it fails.
  * @param {Context} context
@@ -20,7 +17,6 @@ export async function followPreviews({ store, access }) {
       store.set("previewError", null);
       store.set("previews", previews);
     },
-    onError: (/** @type {{status: number}} */ error) =>
-      store.set("previewError", UNSUPPORTED_STATUSES.includes(error.status) ? null : error),
+    onError: (/** @type {Error} */ error) => store.set("previewError", error),
   }).loaded;
 }

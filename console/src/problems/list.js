@@ -136,7 +136,7 @@ function describeSilence({ silencedBy, silencedUntilMs, silenceReason }) {
     (silenceReason ? `: ${silenceReason}` : ".");
 }
 
-// Only the cluster status assigns groups and silences, and only from release 0.12 on.
+// Only the cluster status assigns groups and silences.
 function silenceButton(context, problem) {
   if (!problem.group) return null;
   const { access } = context;

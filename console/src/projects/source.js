@@ -17,8 +17,7 @@ export function watchProjects(store, queries, show) {
   let failure = null;
   const update = () => {
     const isStatusCurrent = store.statusFailures < STATUS_FAILURES_MIN;
-    if (failure?.status === 404) redraw(element, upgradeNotice());
-    else if (failure) redraw(element, errorState(failure, { stale: Boolean(summaries) }));
+    if (failure) redraw(element, errorState(failure, { stale: Boolean(summaries) }));
     else if (store.previewError) redraw(element, errorState(store.previewError, { stale: true }));
     else if (summaries) redraw(element, !isStatusCurrent && statusNotice());
     if (summaries) show(summaries.map((summary) => assessProject(summary, store.status, isStatusCurrent)));
@@ -46,9 +45,4 @@ async function listProjects(query, signal) {
 
 function statusNotice() {
   return notice("odd", "The list of problems could not be updated, so this page may omit problems. Retrying.");
-}
-
-function upgradeNotice() {
-  return notice("odd", "Projects require coordinators of version 0.11 or later. Until you upgrade, use the ",
-    h("a", { href: "#/workloads" }, "list of workloads"), ".");
 }

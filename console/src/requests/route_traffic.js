@@ -39,7 +39,7 @@ export class RouteTraffic {
       onData: (/** @type {RouteList} */ { routes, missingProxies }) => show(routes, Object.entries(missingProxies).sort()
         .map(([nodeId, reason]) => `The traffic of the proxy on ${nodeId} is not included: ${reason}`)),
       onError: (/** @type {import("../api.js").ApiError} */ error) =>
-        show([], error.rejects?.("traffic") ? [] : [`The traffic is not available: ${error.message}`]),
+        show([], [`The traffic is not available: ${error.message}`]),
     }).end;
   }
 

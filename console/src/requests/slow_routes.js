@@ -48,9 +48,8 @@ export function showSlowRoutes(element, namespace, workload) {
     onData: (/** @type {Report} */ { routes, routesOmitted }) => redraw(element,
       routes.filter(isSelected).map((diagnosis) => renderDiagnosis(diagnosis, `${namespace}/${workload}`)),
       routesOmitted > 0 && h("p", { class: "dim" }, `${count(routesOmitted, "more route is", "more routes are")} slow.`)),
-    // A coordinator before 0.14 has no such operation.
-    onError: (/** @type {Error & {status?: number}} */ error) => redraw(element,
-      error.status !== 404 && notice("odd", `The routes could not be checked for slowdowns: ${error.message}`)),
+    onError: (/** @type {Error} */ error) => redraw(element,
+      notice("odd", `The routes could not be checked for slowdowns: ${error.message}`)),
   });
 }
 

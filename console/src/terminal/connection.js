@@ -65,7 +65,6 @@ export class ExecConnection {
   async _explainRejection() {
     const error = await get(PATH).catch((failure) => failure);
     if (!(error instanceof ApiError)) this._fail("The console cannot reach the cluster.");
-    else if (error.code === "not-found") this._fail("This coordinator has no terminal. Upgrade it to version 0.11.");
     else if (error.code === "invalid-spec") this._fail("The connection failed. Check that proxies allow WebSockets.");
     else this._end({ error });
   }

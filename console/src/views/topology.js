@@ -32,7 +32,7 @@ export function topology(context) {
     say(health, sentence(store));
     const isCritical = problemsOf(store.status).some((problem) => problem.severity === "critical");
     health.className = `health ${isCritical ? "bad" : toneOf(store.status?.health)}`;
-    problems.update(listProblems(store.status), store.status?.clusterProblemsOmitted, store.status?.silences);
+    problems.update(problemsOf(store.status), store.status?.clusterProblemsOmitted, store.status?.silences);
     showCards(cards, shown, coordinatorsOf(store), store.link);
   };
   above();
@@ -46,11 +46,6 @@ export function topology(context) {
     store.on("listed", () => askForOpen(store)),
     () => places.end(),
   );
-}
-
-// Coordinators older than 0.5 send only the messages of their problems.
-function listProblems(status) {
-  return problemsOf(status).length ? problemsOf(status) : (status?.problems ?? []).map((message) => ({ severity: "error", message }));
 }
 
 const isWanting = (workload) => !CALM.has(workload.summary?.state ?? "");

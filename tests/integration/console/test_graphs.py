@@ -1,6 +1,5 @@
 """Show the history of a real agent in the browser. The agent loads a prepared day of history from its file."""
 
-import re
 import time
 from urllib.parse import parse_qsl
 
@@ -39,7 +38,7 @@ def restart_with_history(cluster, values):
     for age in (*range(1460, 720, -1), *range(600, 0, -1)):
         history.record(now - age, values)
     cluster.stop("agent-1")
-    save_history(cluster.processes["agent-1"].data_dir, history, is_packed=True)
+    save_history(cluster.processes["agent-1"].data_dir, history)
     cluster.start("agent-1")
     request = ReadNodeHistoryRequest(node_id="agent-1")
     cluster.until(lambda: cluster.call(READ_NODE_HISTORY, request).series, "the agent serves its history")
@@ -147,13 +146,6 @@ def test_a_point_of_a_route_links_to_its_requests(team):
     assert leave_requests(page) == ("shop.test", "", step)
 
     assert audit(page, "route graphs") == []
-
-    # An older coordinator rejects the parameter, and the other graphs remain.
-    rejection = {"problems": [{"field": "responseTimes", "message": "unknown query parameter"}]}
-    page.route(re.compile("responseTimes"), lambda route: route.fulfill(status=400, json=rejection))
-    page.get_by_label("Time range").select_option(label="Last hour")
-    assert read_oldest_values(page, "Requests") == "shop.test: 100"
-    expect(plot).to_be_hidden()
 
     go(page, "projects/shop/routes")
     page.get_by_role("row", name="shop.test").get_by_text("median 10 s+, p95 10 s+").wait_for()

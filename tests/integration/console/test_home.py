@@ -87,21 +87,6 @@ def test_a_failed_read_is_not_shown_as_an_empty_list(browser):
         page.get_by_role("link", name="shop").click()
         page.get_by_text("The data could not be loaded: overloaded").wait_for()
         assert page.locator(".empty").count() == 0
-        page.route("**/v1/projects*", lambda route: route.fulfill(status=404, json={}))
-        go(page, "")
-        page.get_by_text("Projects require coordinators of version 0.11").wait_for()
-        page.context.close()
-
-
-def test_a_banner_is_shown_until_the_upgrade_is_finished(browser):
-    with crowd(tasks_count=1) as (_, address):
-        page = open_page(browser, address)
-        status = page.evaluate("async () => (await import('./api.js')).get('/v1/cluster/status')")
-        page.route("**/v1/cluster/status*", lambda route: route.fulfill(json=status))
-        status["featureLevel"] = "0.9"
-        page.get_by_text("The cluster is at feature level 0.9").wait_for()
-        status["featureLevel"] = "0.11"
-        page.get_by_text("The cluster is at feature level").wait_for(state="detached")
         page.context.close()
 
 
