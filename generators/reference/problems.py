@@ -71,8 +71,7 @@ problem. These times differ by up to five seconds, and are reset when the coordi
 _NOTES = {
     "Node conditions": """\
 An agent detects these faults on its own node, and supplies the message and the fix. A condition is a `warning` if it
-does not affect tasks yet. Agents can report further kinds, such as warnings about the host's configuration.
-Coordinators store conditions from feature level 0.5 on.""",
+does not affect tasks yet. Agents can report further kinds, such as warnings about the host's configuration.""",
     "Workloads": """\
 A workload has at most one problem, which names the most specific cause. The severity is `critical` if no replica is
 ready.""",

@@ -9,7 +9,7 @@ from typing import Any
 
 from cloudless.agent.state.artifact_files import ArtifactRef
 from cloudless.agent.state.artifacts import ArtifactStore, read_next
-from cloudless.core.artifacts.docker_save_archive import ZSTD_MAGIC, read_saved_image
+from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.artifacts.file_index import EntryKind
 from cloudless.core.artifacts.index_encoding import (
     DIGEST_PATTERN,
@@ -78,26 +78,22 @@ class AgentArtifacts:
 
     async def FindStoredLayers(self, request: pb.FindStoredLayersRequest, context: Any) -> pb.FindStoredLayersResponse:
         refs = list(map(_parse_ref, request.images))
-        layers = await asyncio.to_thread(self._find_layers, refs, set(request.diff_ids), request.without_zstd)
+        layers = await asyncio.to_thread(self._find_layers, refs, set(request.diff_ids))
         return pb.FindStoredLayersResponse(layers=layers)
 
-    def _find_layers(self, refs: list[ArtifactRef], diff_ids: set[str], without_zstd: bool) -> list[pb.StoredLayer]:
+    def _find_layers(self, refs: list[ArtifactRef], diff_ids: set[str]) -> list[pb.StoredLayer]:
         namespaces: dict[tuple[str, Blob], str] = {}
         for ref in refs:
             with suppress(CloudlessError, OSError):  # An unreadable image has no layers to reuse.
                 if (index := self._store.files.find_complete(ref)) is not None:
                     image = read_saved_image(index, lambda blob: b"".join(self._store.read_blob(blob)))
                     for diff_id, blob in zip(image.diff_ids, image.layers, strict=True):
-                        if diff_id in diff_ids and not (without_zstd and self._is_zstd(blob)):
+                        if diff_id in diff_ids:
                             namespaces.setdefault((diff_id, blob), ref.namespace)
         return [
             pb.StoredLayer(diff_id=diff_id, sha256=blob.sha256, size_bytes=blob.size_bytes, namespace=namespace)
             for (diff_id, blob), namespace in namespaces.items()
         ]
-
-    def _is_zstd(self, blob: Blob) -> bool:
-        with self._store.blob_path(blob.sha256).open("rb") as file:
-            return file.read(len(ZSTD_MAGIC)) == ZSTD_MAGIC
 
     def _read(self, ref: ArtifactRef, request: pb.SendArtifactRequest) -> Iterator[bytes]:
         """Yield the requested blobs of an artifact, or the artifact's index if the request has no `blobs` field. Only

@@ -6,14 +6,12 @@ from typing import Any
 
 from cloudless.agent.usage_history.disk_survey import DiskSurveyor
 from cloudless.core.monitoring.usage_history.history import UsageHistory
-from cloudless.core.monitoring.usage_history.series import ABSENT, BASIC_METRICS, DAY, HOUR, SeriesKey
+from cloudless.core.monitoring.usage_history.series import ABSENT, DAY, HOUR, SeriesKey
 from cloudless.rpc.v1 import agent_usage_pb2 as pb
 
 SERVICE = pb.DESCRIPTOR.services_by_name["AgentUsageService"]
 RESPONSE_BYTES_MAX = 4 << 20
 """This is enough for a day of 250 routes, or an hour of 1,000."""
-LEGACY_SERIES_MAX = 144
-"""A coordinator before 0.14, which selects no metrics, silently discards further series."""
 
 
 class AgentUsage:
@@ -28,7 +26,7 @@ class AgentUsage:
     async def ReadRecordedUsage(
         self, request: pb.ReadRecordedUsageRequest, context: Any
     ) -> pb.ReadRecordedUsageResponse:
-        owners, metrics = set(request.owners), set(request.metrics or BASIC_METRICS)
+        owners, metrics = set(request.owners), set(request.metrics)
 
         def is_selected(key: SeriesKey) -> bool:
             return key.owner in owners and key.metric in metrics
@@ -41,7 +39,7 @@ class AgentUsage:
             values = values[-request.steps :]
             if values.count(ABSENT) == len(values):
                 continue
-            if size_bytes >= RESPONSE_BYTES_MAX or (not request.metrics and len(response.series) == LEGACY_SERIES_MAX):
+            if size_bytes >= RESPONSE_BYTES_MAX:
                 response.truncated = True
                 break
             size_bytes += response.series.add(**key._asdict(), values=values).ByteSize()

@@ -155,10 +155,7 @@ class ArtifactReporter:
                     await self._store.changed.wait()
 
     async def fetch_registry_images(self) -> list[str]:
-        """Query a coordinator for the registry images that the cluster references. Raises CloudlessError.
-
-        Coordinators before version 0.5 reject the call, so no image is removed until they have been upgraded.
-        """
+        """Query a coordinator for the registry images that the cluster references. Raises CloudlessError."""
         async with self._connect() as stub:
             request = pb.ListRegistryImagesRequest(read=self._read_options)
             return list((await stub.ListRegistryImages(request, timeout=REPORT_TIMEOUT_S)).images)

@@ -135,7 +135,7 @@ def _explain(reason: str, archive: LogArchive) -> str:
         AGE_LIMIT: f"the node retains logs for {archive.age_max_s / 86_400:g} days (CLOUDLESS_LOG_RETENTION_DAYS)",
         LOW_DISK: "the node was low on disk space",
         ROTATED: "a task's log reached its size limit (`logSize` in the manifest)",
-        _UPGRADE: "the node did not retain logs until the upgrade to version 0.5 was finished",
+        _UPGRADE: "the node did not retain logs until it was upgraded",
     }.get(reason, "the agent could not copy it before it was deleted")
 
 

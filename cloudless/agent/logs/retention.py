@@ -29,11 +29,9 @@ from cloudless.agent.logs.archive_format import (
 from cloudless.agent.logs.attempt_reader import AttemptReader
 from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskDesired, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.core.tasks.state_transitions import is_final
-from cloudless.core.versions import has_reached
 from cloudless.errors import ExecutorUnavailable, NotFound, TemporaryError
 from cloudless.ports import Clock
 
@@ -59,38 +57,25 @@ class _LowDiskError(Exception):
 
 
 class LogRetention(LogHooks):
-    """Maintains the log archive. `enabled` is true once the cluster has reached `LOG_HISTORY`."""
+    """Maintains the log archive."""
 
     def __init__(self, archive: LogArchive, get_runner: Callable[[], TaskRunner], clock: Clock) -> None:
         self.archive = archive
-        self.enabled = False
         self._get_runner = get_runner
         self._clock = clock
-        self._was_below_level = False
         self._latest_copied: dict[str, int] = {}
         self._copies: dict[asyncio.Task[None], str] = {}
         self._copy_slots = asyncio.Semaphore(COPIES_MAX)
         self._writing = asyncio.Lock()
 
     async def load(self) -> None:
-        """Resume the retention without waiting for a coordinator. An existing archive proves the feature level."""
-        with suppress(OSError):
-            self.enabled = await asyncio.to_thread(self.archive.directory.is_dir)
+        with suppress(OSError):  # the first copy tries again and logs the error
+            await self._write(lambda _: self.archive.create(upgraded=False))
 
     def set_feature_level(self, level: str) -> None:
-        if self.enabled:
-            return
-        if not has_reached(level, feature_gates.LOG_HISTORY):
-            self._was_below_level = True
-            return
-        self.enabled = True
-        self._track(asyncio.create_task(self._create_archive()), "")
-        for task in self._get_runner().tasks.values():
-            self.after_step(task)
+        pass
 
     def after_step(self, task: LocalTask) -> None:
-        if not self.enabled:
-            return
         if task.id not in self._latest_copied:
             self._latest_copied[task.id] = 0
             if task.attempt > 1:  # the previous agent process may have exited before it copied this attempt
@@ -115,18 +100,13 @@ class LogRetention(LogHooks):
         """Enforce the limits of the archive until canceled."""
         try:
             while True:
-                if self.enabled:
-                    await self._prune()
+                await self._prune()
                 for _ in range(round(PRUNE_PERIOD_S / DISK_CHECK_PERIOD_S)):
                     await self._clock.sleep(DISK_CHECK_PERIOD_S)
                     await self.release_space()
         finally:
             for copy in list(self._copies):
                 copy.cancel()
-
-    async def _create_archive(self) -> None:
-        with suppress(OSError):  # the first copy tries again and logs the error
-            await self._write(lambda _: self.archive.create(upgraded=self._was_below_level))
 
     async def _prune(self) -> None:
         try:
@@ -141,10 +121,8 @@ class LogRetention(LogHooks):
 
     def _start_copy(self, attempt: _FinishedAttempt) -> None:
         self._latest_copied[attempt.task.id] = attempt.number
-        self._track(asyncio.create_task(self._retain(attempt)), attempt.task.id)
-
-    def _track(self, copy: asyncio.Task[None], task_id: str) -> None:
-        self._copies[copy] = task_id
+        copy = asyncio.create_task(self._retain(attempt))
+        self._copies[copy] = attempt.task.id
         copy.add_done_callback(self._copies.pop)
 
     async def _retain(self, attempt: _FinishedAttempt) -> None:

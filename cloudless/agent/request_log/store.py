@@ -27,7 +27,7 @@ from cloudless.ports import Clock
 T = TypeVar("T")
 FLUSH_BYTES = 2 << 20
 FLUSH_LOG_BYTES = 7 << 20
-"""Caddy's rotated file is larger, even in a process that release 0.13 has started, so a crash loses no lines."""
+"""Caddy's rotated file is larger, so a crash loses no lines."""
 FLUSH_PERIOD_S = 3600.0
 PRUNE_PERIOD_S = 600.0
 CHECK_PERIOD_S = 5.0

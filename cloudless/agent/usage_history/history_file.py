@@ -34,22 +34,20 @@ def load_history(data_dir: Path) -> UsageHistory:
 
 
 def _to_series(saved: SavedUsageHistory.Series) -> Series:
+    """A stored series may have plain values instead of packed ones."""
     if saved.packed:
         return Series.from_packed(saved.last_minute, saved.packed)
     return Series(saved.last_minute, list(saved.hour), list(saved.day))
 
 
-def save_history(data_dir: Path, history: UsageHistory, *, is_packed: bool) -> None:
-    """Without `is_packed`, the file has the format and the metrics of release 0.13."""
+def save_history(data_dir: Path, history: UsageHistory) -> None:
     try:
         with atomic_writer(data_dir / FILE_NAME) as file:
             # Concatenated messages parse as one message, so the history is never copied as a whole.
             for key, series in history.series.items():
-                saved = SavedUsageHistory()
-                if is_packed and key.metric in SAVED_METRICS:
+                if key.metric in SAVED_METRICS:
+                    saved = SavedUsageHistory()
                     saved.series.add(**key._asdict(), last_minute=series.last_minute, packed=series.packed)
-                elif key.metric in BASIC_METRICS:
-                    saved.series.add(**key._asdict(), last_minute=series.last_minute, hour=series.hour, day=series.day)
-                file.write(saved.SerializeToString())
+                    file.write(saved.SerializeToString())
     except OSError as error:
         logger.warning("cannot save the usage history in {}: {}", data_dir, error.strerror or error)

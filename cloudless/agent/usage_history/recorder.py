@@ -10,10 +10,8 @@ from loguru import logger
 from cloudless.agent.usage_history.history_file import load_history, save_history
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
-from cloudless.core import feature_gates
 from cloudless.core.monitoring.usage_history.history import UsageHistory
 from cloudless.core.monitoring.usage_history.series import MINUTE_MS
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 POLL_MS = 5000
@@ -25,7 +23,6 @@ SAVE_MINUTES = 5
 class UsageRecorder:
     def __init__(self, data_dir: Path, resources: ResourceSampler, routes: RouteSampler, clock: Clock) -> None:
         self.history = UsageHistory()
-        self.feature_level = ""
         self._data_dir = data_dir
         self._resources = resources
         self.routes = routes
@@ -58,7 +55,6 @@ class UsageRecorder:
             await self.save()
 
     async def save(self) -> None:
-        if self._unsaved_minutes and has_reached(self.feature_level, feature_gates.USAGE_HISTORY):
+        if self._unsaved_minutes:
             self._unsaved_minutes = 0
-            is_packed = has_reached(self.feature_level, feature_gates.REQUEST_LOG)
-            await asyncio.to_thread(save_history, self._data_dir, self.history, is_packed=is_packed)
+            await asyncio.to_thread(save_history, self._data_dir, self.history)

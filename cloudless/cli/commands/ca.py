@@ -67,7 +67,7 @@ def rotate(purposes: tuple[str, ...], hurry: bool, leaf_lifetime: int | None, re
 
     if hurry:
         confirm_plan(
-            "Nodes that are offline or older than 0.13 must enroll again. Other users must sign in again. Continue?",
+            "Nodes that are offline must enroll again. Other users must sign in again. Continue?",
             yes=yes,
         )
         _renew_own_certificate()

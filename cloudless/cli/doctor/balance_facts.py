@@ -11,7 +11,7 @@ from cloudless.rpc.v1.what_if_pb2 import PlanBalanceRequest
 
 
 def gather_balance(client: Client) -> BalanceFacts | None:
-    """Return None if the query fails, for example because the coordinator is older than 0.13."""
+    """Return None if the query fails."""
     try:
         response = client.call(PLAN_BALANCE, PlanBalanceRequest(read=ReadOptions(consistency=CONSISTENCY_STALE)))
     except CloudlessError:

@@ -90,7 +90,7 @@ def gather_cluster(
     is_complete = is_list_complete(coordinators, statuses)
     cluster = ClusterFacts(
         coordinators=_add_member_health(_add_member_reachability(coordinators), query_timeout_s, credentials),
-        problems=read_problems(statuses, nodes),
+        problems=read_problems(statuses),
         problems_omitted=count_omitted_problems(statuses),
         problems_complete=is_complete,
         today=datetime.now(UTC).date(),
@@ -101,7 +101,7 @@ def gather_cluster(
         nodes_unlimited=tuple((node_id, reason) for node_id, reason in shortfalls if reason),
         agents=tuple((node.id, node.info.version) for node in nodes),
         nodes_away=tuple((node.id, node.phase) for node in nodes if node.phase in UNAVAILABLE_PHASES),
-        networks=read_networks(nodes, ClusterFacts(coordinators=coordinators).feature_level),
+        networks=read_networks(nodes),
         volumes=gather_volumes(serving, query_timeout_s, credentials),
         workload_ports=list_workload_ports(serving, query_timeout_s, credentials),
     )
@@ -198,7 +198,6 @@ def _with_inspected(
         set_aside=tuple(sorted(reported.set_aside.items())),
         self_restarts=reported.self_restarts,
         self_restart_reason=reported.self_restart_reason,
-        older_defaults=reported.older_defaults,
     )
 
 

@@ -16,7 +16,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.cluster.seeds.host_address import AddressChange
 from cloudless.core.monitoring.doctor import Facts
 from cloudless.core.monitoring.doctor.facts import ClusterFacts
-from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
+from cloudless.errors import CloudlessError, Denied
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 
@@ -82,7 +82,7 @@ def _add_predictions(cluster: ClusterFacts, timeout_s: float, credentials: Crede
         with Client(serving, timeout_s, credentials) as client:
             cluster = replace(cluster, balance=gather_balance(client))
             return replace(cluster, losses=predict_losses(client, read=ReadOptions(consistency=CONSISTENCY_STALE)))
-    except (MethodNotAllowed, Denied):
+    except Denied:
         return cluster
     except CloudlessError as error:
         return replace(cluster, losses_error=error.message)

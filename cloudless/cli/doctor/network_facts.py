@@ -6,22 +6,18 @@ from collections.abc import Iterable, Iterator
 
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.model import ExecutorKind, NodeNetwork, WorkloadRecord
 from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.monitoring.doctor.facts import NodeNetworkFacts, WorkloadPortFacts
 from cloudless.core.network.kernel.host_network import LOCALHOST, is_loopback
-from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.codec import from_message
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.node_pb2 import Node
 
-_OLD_AGENT = NodeNetwork(plain=True, kernel_fault="the node's agent is older than 0.3; upgrade the agent")
 
-
-def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetworkFacts, ...]:
+def read_networks(nodes: Iterable[Node]) -> tuple[NodeNetworkFacts, ...]:
     """Return the network status of each node that is not offline."""
     return tuple(
         NodeNetworkFacts(
@@ -29,10 +25,10 @@ def read_networks(nodes: Iterable[Node], feature_level: str) -> tuple[NodeNetwor
             host=node.info.address.rpartition(":")[0].strip("[]"),
             on_loopback=is_loopback(node.info.address),
             has_docker=_has_docker(node),
-            network=_OLD_AGENT if _is_old(node) else from_message(node.info.network, NodeNetwork),
+            network=from_message(node.info.network, NodeNetwork),
         )
         for node in nodes
-        if node.phase != "OFFLINE" and has_reached(feature_level, feature_gates.SERVICE_NETWORK)
+        if node.phase != "OFFLINE"
     )
 
 
@@ -81,8 +77,3 @@ def _has_docker(node: Node) -> bool:
     """A failed engine is installed, and has its own finding."""
     has_failed = any(condition.kind in RUNTIME_FAILURES for condition in node.info.conditions)
     return has_failed or not node.info.executors or ExecutorKind.DOCKER.value in node.info.executors
-
-
-def _is_old(node: Node) -> bool:
-    level = level_of(node.info.version)
-    return bool(level) and not has_reached(level, feature_gates.SERVICE_NETWORK)

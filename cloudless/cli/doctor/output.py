@@ -69,7 +69,7 @@ def _print_group(options: Options, group: Sequence[Finding]) -> None:
     click.echo(f"{label_text}{root.says}  [{root.code}]")
     for line in _list_details(root):
         click.echo(indent + line)
-    if root.problem and root.problem.group:  # Coordinators before 0.12 have neither groups nor silences.
+    if root.problem:
         click.echo(f"{indent}problem ID: {escape_controls(root.problem_id)}")
     for finding in consequences:
         click.echo(f"{indent}also: {finding.says}  [{finding.code}]")

@@ -8,7 +8,7 @@ from cloudless.client.transport.rpc_catalog import DIAGNOSE_SLOW_ROUTES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.monitoring.doctor.facts import ClusterFacts, SlowRouteFacts
 from cloudless.core.network.requests.path_times import PathTime
-from cloudless.errors import CloudlessError, Denied, MethodNotAllowed
+from cloudless.errors import CloudlessError, Denied
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 from cloudless.rpc.v1.slow_route_pb2 import DiagnoseSlowRoutesRequest, RouteDiagnosis
@@ -18,7 +18,6 @@ DIAGNOSIS_TIMEOUT_S = 20.0
 
 
 def add_slow_routes(cluster: ClusterFacts, timeout_s: float, credentials: Credentials | None) -> ClusterFacts:
-    """A coordinator older than 0.14 has no response times."""
     serving = [c.address for c in cluster.coordinators if c.health and c.health != "unavailable"]
     if not serving:
         return cluster
@@ -26,7 +25,7 @@ def add_slow_routes(cluster: ClusterFacts, timeout_s: float, credentials: Creden
     try:
         with Client(serving, timeout_s, credentials) as client:
             response = client.call(DIAGNOSE_SLOW_ROUTES, request)
-    except (MethodNotAllowed, Denied):
+    except Denied:
         return cluster
     except CloudlessError as error:
         return replace(cluster, slow_route_gaps=(error.message,))

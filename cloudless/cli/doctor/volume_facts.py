@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from cloudless.client.operations.previews import list_previews
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.monitoring.doctor.facts import VolumeFacts
 from cloudless.core.text.qualified_names import qualified
-from cloudless.errors import CloudlessError, MethodNotAllowed
+from cloudless.errors import CloudlessError
 from cloudless.ports import Credentials
 from cloudless.rpc.v1.common_pb2 import CONSISTENCY_STALE, ReadOptions
 
@@ -24,12 +22,10 @@ def gather_volumes(serving: list[str], timeout_s: float, credentials: Credential
     try:
         with Client(serving, timeout_s, credentials) as client:
             volumes = list_volumes(client, read=ReadOptions(consistency=CONSISTENCY_STALE))
-            with suppress(MethodNotAllowed):
-                previews = list_previews(client, read=ReadOptions(consistency=CONSISTENCY_STALE)).previews
-                disposable = {preview.record.namespace for preview in previews}
-                volumes = [volume for volume in volumes if volume.namespace not in disposable]
+            previews = list_previews(client, read=ReadOptions(consistency=CONSISTENCY_STALE)).previews
     except CloudlessError:
         return ()
+    disposable = {preview.record.namespace for preview in previews}
     return tuple(
         VolumeFacts(
             name=qualified(volume.namespace, volume.name),
@@ -38,5 +34,5 @@ def gather_volumes(serving: list[str], timeout_s: float, credentials: Credential
             has_backup_elsewhere=has_backup_elsewhere(volume),
         )
         for volume in volumes
-        if volume.state in _STATES_WITH_DATA and not volume.drive
+        if volume.state in _STATES_WITH_DATA and not volume.drive and volume.namespace not in disposable
     )

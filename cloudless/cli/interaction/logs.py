@@ -38,7 +38,7 @@ def print_logs(client: Client, request: ReadLogsRequest) -> None:
         out.writelines(format_line(line, marked=marked, timed=timed, terminal=terminal) for line in lines)
         out.flush()
     if no_output:
-        has_range = request.since_s or request.until_ms
+        has_range = request.since_s or request.since_ms or request.until_ms
         source = " from a previous attempt" if request.previous else " in this period" if has_range else ""
         click.echo(
             "no output" if request.task_id else f"no task of workload {request.workload} has any log output{source}",

@@ -32,7 +32,7 @@ def format_problems(
     """
     ids = {problem.id for problem in problems}
     groups: dict[str, list[ClusterProblem]] = {}
-    for problem in problems:  # Coordinators before 0.12 send no groups.
+    for problem in problems:
         groups.setdefault(problem.group if problem.group in ids else problem.id, []).append(problem)
     shown = list(groups.values())[: None if wide else SHOWN_MAX]
     for root, *consequences in shown:

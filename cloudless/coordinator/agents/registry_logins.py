@@ -8,11 +8,8 @@ from loguru import logger
 
 from cloudless.coordinator.agents.agent_session import AgentSession
 from cloudless.coordinator.agents.secrets import DecryptSecret
-from cloudless.core import feature_gates
 from cloudless.core.registry_logins import StoredLogin, encryption_label, find_logins_of_node
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1 import agent_pb2 as pb
 
@@ -24,11 +21,7 @@ def build_registry_credentials(
 
     The function does not await, so the result reflects a single store revision.
     """
-    if (
-        decrypt_secret is None
-        or not session.primary
-        or not has_reached(feature_level_of(view), feature_gates.REGISTRY_LOGINS)
-    ):
+    if decrypt_secret is None or not session.primary:
         return None
     if not (session.logins_due or session.complete_due or session.changed):
         return None

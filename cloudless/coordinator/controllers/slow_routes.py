@@ -12,7 +12,6 @@ from typing import Protocol
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import feature_gates
 from cloudless.core.model import Bottleneck, Slowdown, UsualTimes, Verdict, WorkloadRecord
 from cloudless.core.model.network.slow_route import SLOWDOWN_MEMORY_MS
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
@@ -31,9 +30,8 @@ from cloudless.core.monitoring.problems.slow_routes.slow_problems import is_inte
 from cloudless.core.monitoring.usage_history.route_traffic import RouteKey
 from cloudless.core.monitoring.usage_history.series import DAY, HOUR, MINUTE_MS, Resolution
 from cloudless.core.network.requests.path_times import PathTime
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.state.preview_catalog import is_production
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 POLL_OFFSET_MS = 12_000
@@ -73,10 +71,9 @@ class SlowRouteController:
         while True:
             await self._clock.sleep((MINUTE_MS - (self._clock.wall_ms() - POLL_OFFSET_MS) % MINUTE_MS) / 1000)
             view, now_ms = self._replica.machine, self._clock.wall_ms()
-            if has_reached(feature_level_of(view), feature_gates.SLOW_ROUTES):
-                updates = await self._examine_sites(view, now_ms)
-                if changes := list(plan_slowdown_records(view, _list_sites(view), updates, now_ms)):
-                    await commit_changes(committer, self._replica, changes)
+            updates = await self._examine_sites(view, now_ms)
+            if changes := list(plan_slowdown_records(view, _list_sites(view), updates, now_ms)):
+                await commit_changes(committer, self._replica, changes)
 
     async def _examine_sites(self, view: View, now_ms: int) -> dict[RouteKey, Slowdown]:
         measurements = self._measure(view, now_ms)

@@ -12,12 +12,10 @@ from loguru import logger
 
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.identity import audit_trail
 from cloudless.core.model import AuditEntry, EventRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock, Store
 from cloudless.rpc import codec
@@ -62,8 +60,6 @@ class AuditTrail:
         self._trim_due_s = 0.0  # Another leader may have added entries.
         while True:
             await self._clock.sleep(COPY_PERIOD_S)
-            if not has_reached(feature_level_of(self._replica.machine), feature_gates.AUDIT_TRAIL):
-                continue
             try:
                 await self._update(committer)
             except (Fenced, LeaseLost):

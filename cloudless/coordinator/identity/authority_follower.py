@@ -29,7 +29,7 @@ async def refresh_key_material(vault: Vault, dialer: Dialer, list_peers: ListPee
                 IdentityServiceStub,
                 lambda stub: stub.FetchClusterKey(pb.FetchClusterKeyRequest(handover=True), timeout=FETCH_TIMEOUT_S),
             )
-        except CloudlessError as error:  # Coordinators before 0.12 return NotFound.
+        except CloudlessError as error:
             logger.debug("cannot fetch the certificate authorities from the coordinator at {}: {}", address, error)
             continue
         return _store(vault, own, read_handover(response.handover, own.cluster_id))

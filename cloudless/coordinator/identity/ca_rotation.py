@@ -7,12 +7,9 @@ from dataclasses import replace
 from cloudless.adapters.pki.ca_endorsements import ENDORSEMENTS_MAX, sign_endorsement
 from cloudless.adapters.pki.certificate_authority import new_authority
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.core import feature_gates
 from cloudless.core.identity.ca_rotation import list_authorities, next_generation
 from cloudless.core.model import AuthorityPhase, AuthorityPurpose, AuthorityRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 
 
 def build_next_authorities(
@@ -36,9 +33,7 @@ def build_next_authorities(
             phase=AuthorityPhase.DISTRIBUTING,
             **({"leaf_lifetime_s": lifetime_s} if lifetime_s else {}),
         )
-        needs_endorsement = purpose is AuthorityPurpose.CLUSTER and has_reached(
-            feature_level_of(view), feature_gates.CI_CREDENTIALS
-        )
+        needs_endorsement = purpose is AuthorityPurpose.CLUSTER
         records.append(_endorse(issuer, authority.record) if needs_endorsement else authority.record)
     return records
 

@@ -11,10 +11,7 @@ from __future__ import annotations
 import hashlib
 
 from cloudless.coordinator.identity.caller import is_viewer
-from cloudless.core import feature_gates
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 
 
 def format_digest(view: View, digest: int) -> str:
@@ -22,10 +19,7 @@ def format_digest(view: View, digest: int) -> str:
     encrypted CA keys.
     """
     plain = f"{digest:032x}"
-    if not is_viewer() or not has_reached(feature_level_of(view), feature_gates.MASKED_DIGEST):
+    if not is_viewer():
         return plain
-    authorities = (
-        view.authorities.values() if has_reached(feature_level_of(view), feature_gates.SECRET_DIGEST_KEY) else ()
-    )
-    secret = b"".join(sorted(authority.record.sealed_key for authority in authorities))
+    secret = b"".join(sorted(authority.record.sealed_key for authority in view.authorities.values()))
     return hashlib.blake2b(plain.encode(), key=hashlib.blake2b(secret).digest(), digest_size=16).hexdigest()

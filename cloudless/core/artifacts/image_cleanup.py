@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, list_artifacts
 from cloudless.core.artifacts.image_expiry import list_expired_images
 from cloudless.core.artifacts.image_references import list_unreferenced_images
@@ -14,9 +14,8 @@ from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.artifacts.replication import list_needed_versions
 from cloudless.core.model import ArtifactKind, ArtifactVersion, ComposeProjectRecord
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.state.releases import list_projects
-from cloudless.core.versions import has_reached
 
 PRUNE_AGE_MS = 3_600_000
 """The default of `image prune --older-than`."""
@@ -89,10 +88,9 @@ def list_prune_commands(view: View, namespace: str, now_ms: int) -> Iterator[tup
 
     A command names no other namespace than the given one. Raises Conflict.
     """
-    can_limit = has_reached(feature_level_of(view), feature_gates.KEPT_RELEASES)
     for scope in (namespace, ""):
         has_higher_limit = any(project.kept_releases != KEPT_MIN for project in select_projects(view, scope))
-        count = KEPT_MIN if can_limit and has_higher_limit else 0
+        count = KEPT_MIN if has_higher_limit else 0
         for age_ms in (PRUNE_AGE_MS, 0):
             options = (
                 f"--keep-releases {count}" if count else "",

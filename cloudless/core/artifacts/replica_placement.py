@@ -10,15 +10,13 @@ import hashlib
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, with_versions
 from cloudless.core.artifacts.names import shorten_digest
 from cloudless.core.artifacts.pinned_versions import list_pins
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactVersion, ExecutorKind, WorkloadRecord
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import Node, View, feature_level_of
-from cloudless.core.tasks.node_features import BE_REACHED, FIELDS_OF_0_3, START, field_feature_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.tasks.node_features import BE_REACHED, START
 
 COPIES = 2
 HOLDERS_MAX = 8
@@ -104,13 +102,6 @@ def rank_targets(
     return [node.id for node in sorted(filter(_can_store, view.nodes.values()), key=rank)]
 
 
-def can_stage_images(view: View) -> bool:
-    """Return whether every node can load zstd layers and preload images."""
-    feature = field_feature_of(feature_gates.STAGED_IMAGES)
-    is_supported = all(node.info is None or feature in node.info.capabilities for node in view.nodes.values())
-    return is_supported and has_reached(feature_level_of(view), feature_gates.STAGED_IMAGES)
-
-
 def is_degraded(node: Node) -> bool:
     """Return whether coordinators cannot connect to a node, or the node cannot start tasks."""
     return node.info is not None and (BE_REACHED in node.info.unable or START in node.info.unable)
@@ -192,8 +183,7 @@ def _without_holder(version: ArtifactVersion, holder: ArtifactHolder) -> Artifac
 
 
 def _can_store(node: Node) -> bool:
-    able = node.info is not None and FIELDS_OF_0_3 in node.info.capabilities
-    return able and node.reachable and not node.spec.draining
+    return node.info is not None and node.reachable and not node.spec.draining
 
 
 def _rendezvous_hash(seed: str, node_id: str) -> bytes:

@@ -21,7 +21,7 @@ def find_duplicate_identifier(registered: NodeInfo | None, info: NodeInfo, *, mo
     identifier, or "" if both are the same agent.
 
     The result is "node id" or "identity". `moved` means that the data directory is at a different path than before.
-    Fields that an earlier version does not report are not compared.
+    A stored record may have no agent ID or incarnation. Such a field is not compared.
     """
     if registered is None or "" in (registered.agent_id, info.agent_id):
         return ""

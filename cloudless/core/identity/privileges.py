@@ -14,8 +14,7 @@ as any user other than the task's own is a privilege. The declaration of each fi
 privileges (`core.manifest.declarations`).
 
 A user who may not request privileges cannot change the template of a privileged workload or run commands in its tasks.
-Scaling or deleting the workload is harmless and is allowed. Workloads that were stored by version 0.1 keep their
-existing privileges, no matter who changes them.
+Scaling or deleting the workload is harmless and is allowed.
 
 Priority is limited in a similar way, because high-priority tasks preempt the tasks of other namespaces.
 """
@@ -24,7 +23,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core import feature_gates
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.identity.network_access import check_network_access
 from cloudless.core.manifest.declarations import SPEC
@@ -36,9 +34,8 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadSpec,
 )
-from cloudless.core.state.cluster_view import Task, View, feature_level_of, find_record
+from cloudless.core.state.cluster_view import Task, View, find_record
 from cloudless.core.tasks.task_template import same_task_template
-from cloudless.core.versions import has_reached
 from cloudless.errors import FieldViolation
 
 _PRIVILEGED_FIELDS = tuple(located for located in locate_fields(SPEC, in_key_order=True) if located.field.privilege)
@@ -90,12 +87,7 @@ def _check_privileges(
         return Allowed()
     if before is not None and same_task_template(before.spec, after.spec):
         return Allowed()
-    legacy_privileges = find_privileges(before.spec) if before is not None and not before.created_level else ()
-    return _deny_privileges(
-        caller,
-        after.namespace,
-        [privilege for privilege in find_privileges(after.spec) if privilege not in legacy_privileges],
-    )
+    return _deny_privileges(caller, after.namespace, find_privileges(after.spec))
 
 
 def _check_networks(
@@ -104,26 +96,17 @@ def _check_networks(
     return check_network_access(view, caller, after) if _is_limited(view, caller, after.namespace) else Allowed()
 
 
-def authorize_exec(view: View, caller: Caller, task: Task, *, as_any_user: bool = False) -> Allowed | Forbidden:
-    """Check whether the caller may run commands in a task. Such commands run with the task's privileges.
-
-    With `as_any_user`, the caller can become root in the container. The caller must then be able to deploy the same
-    task as root, so the exemption for a legacy workload covers only the privileges that the workload still has.
-    """
+def authorize_exec(view: View, caller: Caller, task: Task) -> Allowed | Forbidden:
+    """Check whether the caller may run commands in a task. Such commands run with the task's privileges."""
     desired = task.desired
     if not _is_limited(view, caller, desired.namespace):
         return Allowed()
-    requested = find_privileges(desired.spec)
-    workload = view.workloads.get((desired.namespace, desired.workload))
-    if workload is not None and not workload.record.created_level:
-        exempt = find_privileges(workload.record.spec) if as_any_user else requested
-        requested = tuple(privilege for privilege in requested if privilege not in exempt)
-    return _deny_privileges(caller, desired.namespace, requested)
+    return _deny_privileges(caller, desired.namespace, find_privileges(desired.spec))
 
 
 def authorize_run_arguments(view: View, caller: Caller, record: WorkloadRecord) -> Allowed | Forbidden:
     """Check whether the caller may choose the arguments of a run, which has the workload's privileges."""
-    if not _is_limited(view, caller, record.namespace) or not record.created_level:
+    if not _is_limited(view, caller, record.namespace):
         return Allowed()
     return _deny_privileges(caller, record.namespace, find_privileges(record.spec))
 
@@ -137,11 +120,7 @@ def _check_priority(
     its current priority.
     """
     limit = max(get_namespace_settings(view, after.namespace).priority_max, before.spec.priority if before else 0)
-    if (
-        not caller.namespaces
-        or not has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES)
-        or after.spec.priority <= limit
-    ):
+    if not caller.namespaces or after.spec.priority <= limit:
         return Allowed()
     return Forbidden(
         f"user {caller.subject} cannot set spec.priority to {after.spec.priority} because the limit in namespace "
@@ -157,14 +136,10 @@ def _check_priority(
 
 
 def _is_limited(view: View, caller: Caller, namespace: str) -> bool:
-    return (
-        bool(caller.namespaces)
-        and has_reached(feature_level_of(view), feature_gates.NAMESPACE_PRIVILEGES)
-        and not is_privileged(view, namespace)
-    )
+    return bool(caller.namespaces) and not is_privileged(view, namespace)
 
 
-def _deny_privileges(caller: Caller, namespace: str, requested: tuple[str, ...] | list[str]) -> Allowed | Forbidden:
+def _deny_privileges(caller: Caller, namespace: str, requested: tuple[str, ...]) -> Allowed | Forbidden:
     if not requested:
         return Allowed()
     return Forbidden(

@@ -11,7 +11,7 @@ from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import ArtifactKind, ExecutorKind, WorkloadRecord
 from cloudless.core.registry_images.adoption import list_image_tasks
-from cloudless.core.registry_images.selection import follows_tag, map_pulled_tags, pins_images
+from cloudless.core.registry_images.selection import follows_tag, map_pulled_tags
 from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.image_name import normalize_image
 from cloudless.core.tasks.registry_digests import ImageUser, read_digests
@@ -103,15 +103,13 @@ def _classify(view: View, record: WorkloadRecord, user: ImageUser) -> DeployedIm
     if name not in read_digests(record.spec):
         return DeployedImage(namespace, name, ImageState.LOCAL)
     if not user.registry_digest:
-        return DeployedImage(namespace, name, ImageState.UNPINNED, notes=(_explain_unpinned(view, record),))
+        return DeployedImage(namespace, name, ImageState.UNPINNED, notes=(_explain_unpinned(record),))
     return DeployedImage(namespace, name, ImageState.UNKNOWN, user.registry_digest)
 
 
-def _explain_unpinned(view: View, record: WorkloadRecord) -> str:
+def _explain_unpinned(record: WorkloadRecord) -> str:
     if follows_tag(record):
         return "every start pulls the tag, so a restart deploys the registry's version"
-    if not pins_images(view):
-        return "digests are recorded after `cloudless cluster upgrade --finish`"
     return "no digest is recorded, so each node uses its own image with this name"
 
 

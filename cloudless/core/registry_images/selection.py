@@ -14,7 +14,6 @@ from dataclasses import replace
 from enum import Enum, auto
 from itertools import chain
 
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.references import pin_newest
 from cloudless.core.compose_labels import (
     ONE_OFF_ANNOTATION,
@@ -27,10 +26,9 @@ from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import ImagePullPolicy, RevisionRecord, WorkloadRecord, WorkloadSpec
 from cloudless.core.model.release import PulledTag
 from cloudless.core.orchestration.revisions import RESTARTED, UNFINISHED, find_revision
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
 from cloudless.core.tasks.registry_digests import Digests, read_digests, with_digests
-from cloudless.core.versions import has_reached
 
 AnyWorkload = WorkloadManifest | WorkloadRecord
 
@@ -41,10 +39,6 @@ class ApplyOrigin(Enum):
     UP = auto()
     CONSOLE_EDIT = auto()
     OTHER = auto()
-
-
-def pins_images(view: View) -> bool:
-    return has_reached(feature_level_of(view), feature_gates.REGISTRY_DIGESTS)
 
 
 def is_in_project(workload: AnyWorkload) -> bool:
@@ -59,7 +53,7 @@ def follows_tag(workload: AnyWorkload) -> bool:
 
 def list_unpinned_workloads(view: View) -> list[WorkloadRecord]:
     """Return the workloads that have a tag without a digest and can adopt one."""
-    records = (workload.record for workload in view.workloads.values()) if pins_images(view) else ()
+    records = (workload.record for workload in view.workloads.values())
     unpinned = (record for record in records if record.spec.image and "" in read_digests(record.spec).values())
     permanent = (
         record for record in unpinned if not record.deleted_at_ms and ONE_OFF_ANNOTATION not in record.annotations
@@ -83,7 +77,7 @@ def select_digests(view: View, workload: AnyWorkload, *, uses_pulls: bool = True
 
 
 def pin_tags(view: View, workload: AnyWorkload, *, uses_pulls: bool = True) -> WorkloadSpec:
-    if not pins_images(view) or follows_tag(workload):
+    if follows_tag(workload):
         return with_digests(workload.spec, {})
     selected = select_digests(view, workload, uses_pulls=uses_pulls)
     return with_digests(workload.spec, read_digests(workload.spec) | selected)
@@ -104,7 +98,7 @@ def pin_manifest(view: View, manifest: WorkloadManifest, origin: ApplyOrigin) ->
 
 def renew_images(view: View, record: WorkloadRecord, *, with_pushed: bool) -> WorkloadSpec:
     """Return the spec for the restart of a Compose service, with the images that were pulled or pushed since."""
-    if with_pushed and pins_images(view) and not record.rollback_of:
+    if with_pushed and not record.rollback_of:
         pushed = pin_pushed_images(view, record)
         record = record if _has_undone_push(view, record, pushed) else replace(record, spec=pushed)
     return pin_tags(view, record, uses_pulls=not _has_undone_pull(view, record))

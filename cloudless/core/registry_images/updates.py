@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.orchestration import SpecChange, change_spec
 from cloudless.core.registry_images.deployed_images import list_container_workloads
 from cloudless.core.registry_images.selection import follows_tag
-from cloudless.core.state.cluster_view import View, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.registry_digests import read_digests, with_digests
 from cloudless.errors import NotFound
 
 
-def require_pinning(view: View) -> None:
-    require_level(view, "image updates", feature_gates.REGISTRY_DIGESTS)
-
-
 def get_tag_users(view: View, namespace: str, image: str) -> list[WorkloadRecord]:
-    """Return the workloads that can be pinned to a digest of the tag. Raises Conflict or NotFound."""
-    require_pinning(view)
+    """Return the workloads that can be pinned to a digest of the tag. Raises NotFound."""
     records = (record for record in list_container_workloads(view, namespace) if not follows_tag(record))
     if users := [record for record in records if image in read_digests(record.spec)]:
         return users

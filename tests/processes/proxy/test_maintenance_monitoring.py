@@ -66,7 +66,6 @@ async def test_failures_during_maintenance_raise_no_fault_but_later_ones_do(node
             faults.update(outage.fault.reason for outage in watcher.map_outages().values())
         return faults
 
-    node.proxy.set_feature_level("0.14")
     node._answer = respond
     site = service("web", [await node.start_task()], ROUTE)
     await node.apply(site)

@@ -11,7 +11,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.agent.api.server import start_server
 from cloudless.agent.config import AgentLimits
-from cloudless.agent.logs.archive import LogArchive
+from cloudless.agent.logs.archive import UPGRADE_MARKER, LogArchive
 from cloudless.agent.logs.archive_format import Owner
 from cloudless.agent.logs.retention import LogRetention
 from cloudless.agent.state.journal import Journal
@@ -21,7 +21,7 @@ from cloudless.coordinator.api.logs.handlers import LogHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import ClusterRecord, IdentityRecord, RestartPolicy, Role, TaskDesired, TaskSpec, TaskState
+from cloudless.core.model import IdentityRecord, RestartPolicy, Role, TaskDesired, TaskSpec, TaskState
 from cloudless.errors import InvalidSpec, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.settings import AgentSettings
@@ -56,7 +56,7 @@ class Node:
         self.port = 0
         directory.mkdir()
 
-    async def start(self, level="0.5", bytes_max=1 << 20):
+    async def start(self, bytes_max=1 << 20):
         self.archive = LogArchive(self.directory / "retained", bytes_max=bytes_max, age_max_s=3600, reserve_bytes=0)
         self.retention = LogRetention(self.archive, lambda: self.runner, self.world.clock)
         self.journal = Journal(self.directory, threads_max=1)
@@ -67,7 +67,6 @@ class Node:
         ).runner
         await self.retention.load()
         await self.runner.recover((await self.journal.load())[1], incarnation=1)
-        self.retention.set_feature_level(level)
         self.server, self.port = await start_server(
             f"127.0.0.1:{self.port}", self.id, self.runner, AgentLimits(), retention=self.retention
         )
@@ -131,11 +130,7 @@ class World:
         self.clock, self.cluster = SteppingClock(), TestCluster()
         self.access = Access(self.cluster)
         self.handlers = LogHandlers(self.access, INSECURE)
-        self.set_level("0.5")
         self.create_workload("first")
-
-    def set_level(self, level):
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
 
     def create_workload(self, uid):
         self.workload = replace(build_workload(), uid=uid)
@@ -159,7 +154,7 @@ async def world(tmp_path):
     world.n1, world.n2 = nodes = [Node(world, name, tmp_path / name) for name in ("n1", "n2")]
     for node in nodes:
         await node.start()
-        world.cluster.add_node(node.id, address=f"127.0.0.1:{node.port}", version="0.5.0")
+        world.cluster.add_node(node.id, address=f"127.0.0.1:{node.port}")
     yield world
     for node in nodes:
         await node.stop()
@@ -235,7 +230,7 @@ async def test_tail_counts_lines_across_attempts(world, lines):
 async def test_a_removed_task_is_found_by_its_id_after_an_agent_restart(world):
     await crash_three_times(world.n2, "web-a")
     await world.n2.remove("web-a")
-    await world.n2.restart(level="")
+    await world.n2.restart()
     assert await world.read(task_id="web-a") == FOUR_ATTEMPTS
     assert await world.read(task_id="web-a", follow=True) == FOUR_ATTEMPTS
     assert await world.read(task_id="web-a", attempt=2) == "start 2\ncrash 2\n"
@@ -248,7 +243,7 @@ async def test_an_attempt_that_ends_while_the_agent_is_down_is_retained(world):
     world.n1.write("web-a", "last words\n")
     await world.n1.stop()
     world.n1.machine.end("web-a", 1, exit_code=1)
-    await world.n1.start(level="")
+    await world.n1.start()
     await world.n1.remove("web-a")
     assert await world.read() == "last words\n"
 
@@ -343,31 +338,10 @@ async def test_a_node_that_does_not_respond_is_reported(world):
         await world.read(task_id="web-z")
 
 
-async def test_an_older_agent_returns_its_latest_attempt_with_a_notice(world):
-    await crash_three_times(world.n1, "web-a")
-    world.cluster.add_node("n1", address=f"127.0.0.1:{world.n1.port}", version="0.4.0")
-    assert await world.read() == "start 4\n"
-    assert world.notices == [
-        "the output of earlier attempts and replaced tasks on node n1 is missing, because its agent is older than "
-        "version 0.5"
-    ]
-
-
-async def test_nothing_is_stored_before_the_upgrade_is_finished(world, tmp_path):
-    node = Node(world, "n3", tmp_path / "n3")
-    await node.start(level="0.4")
-    world.set_level("0.4")
-    world.cluster.add_node("n3", address=f"127.0.0.1:{node.port}", version="0.5.0")
-    await crash_three_times(node, "web-a")
-    assert not node.archive.directory.exists()
-    assert await world.read() == "start 3\ncrash 3\nstart 4\n"
-    assert ["cluster upgrade --finish" in notice for notice in world.notices] == [True]
-    world.set_level("0.5")
-    node.retention.set_feature_level("0.5")
-    await node.remove("web-a")
-    assert await world.read() == "start 3\ncrash 3\nstart 4\n"
-    assert ["did not retain logs until the upgrade" in notice for notice in world.notices] == [True]
-    await node.stop()
+async def test_an_archive_that_was_started_by_an_upgrade_reports_the_missing_output(world):
+    (world.n1.archive.directory / UPGRADE_MARKER).touch()
+    await world.read()
+    assert ["did not retain logs until it was upgraded" in notice for notice in world.notices] == [True]
 
 
 async def test_output_beyond_the_size_limit_is_reported_only_if_it_was_requested(world):
@@ -469,7 +443,7 @@ async def test_a_stored_task_on_a_removed_node_is_reported_instead_of_having_no_
 
 async def test_a_stored_task_that_a_reinstalled_node_does_not_have_is_reported(world):
     await world.n1.run("web-a")
-    world.cluster.add_node("n1", address=f"127.0.0.1:{world.n2.port}", version="0.5.0")
+    world.cluster.add_node("n1", address=f"127.0.0.1:{world.n2.port}")
     assert await world.read(task_id="web-a") == ""
     assert world.notices == ["node n1: the node has no logs of task web-a"]
 
@@ -501,7 +475,7 @@ async def test_an_ended_task_on_an_unavailable_node_is_only_a_warning_while_othe
     await world.n2.run("web-b")
     world.n2.write("web-b", "ready\n")
     world.cluster.report("web-a", TaskState.FAILED, attempt=1, started_at_ms=1)
-    world.cluster.add_node("n1", address="", version="0.5.0")
+    world.cluster.add_node("n1", address="")
     assert await world.read() == "ready\n"
     assert (world.errors, len(world.notices)) == ({}, 1)
     await world.read(task_id="web-a")
@@ -551,11 +525,6 @@ async def test_a_task_id_cannot_be_combined_with_all_workloads(world):
         await world.read(namespace="default", task_id="web-a", all_workloads=True)
 
 
-def add_current_agents(world):
-    for node in (world.n1, world.n2):
-        world.cluster.add_node(node.id, address=f"127.0.0.1:{node.port}", version="0.14.0")
-
-
 async def find_time_ms(world, text):
     """Return the time of the chunk with `text`, once that time has passed."""
     await world.read()
@@ -574,7 +543,6 @@ async def find_time_ms(world, text):
     ],
 )
 async def test_the_tail_counts_back_from_the_end_of_the_range(world, last, tail_lines, expected):
-    add_current_agents(world)
     await crash_three_times(world.n1, "web-a")
     world.n1.write("web-a", "later\nmuch later\n")
     assert await world.read(until_ms=await find_time_ms(world, last) + 1, tail_lines=tail_lines) == expected
@@ -583,7 +551,6 @@ async def test_the_tail_counts_back_from_the_end_of_the_range(world, last, tail_
 
 @pytest.mark.parametrize("history", [True, False])
 async def test_a_past_range_excludes_its_end_and_is_not_followed(world, history):
-    add_current_agents(world)
     await world.n1.run("web-a")
     for number in range(5):
         world.n1.write("web-a", f"{number}\n")
@@ -598,17 +565,9 @@ async def test_a_past_range_excludes_its_end_and_is_not_followed(world, history)
 @pytest.mark.extended
 @pytest.mark.parametrize("target", [{}, {"workload": "", "all_workloads": True}])
 async def test_following_ends_with_the_range_although_the_task_is_silent(world, target):
-    add_current_agents(world)
     await world.n1.run("web-a")
     world.n1.write("web-a", "old\n")
     stream = world.open(follow=True, until_ms=world.clock.wall_ms() + 1500, **target)
     world.n1.write("web-a", "new\n")
     async with asyncio.timeout(DEADLINE_S):
         assert b"".join([part.data async for part in stream]) == b"old\nnew\n"
-
-
-async def test_an_agent_that_would_ignore_the_end_is_reported(world):
-    await world.n1.run("web-a")
-    world.n1.write("web-a", "later\n")
-    assert await world.read(until_ms=1000) == ""
-    assert "version 0.5.0, which does not support an end time" in world.errors["web-a"]

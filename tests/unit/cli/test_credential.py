@@ -54,9 +54,3 @@ def test_explicit_addresses_get_the_default_ports(coordinator):
 def test_a_namespace_is_required(coordinator):
     result = create(coordinator)
     assert (result.exit_code, "--bind NAMESPACE" in result.stderr, coordinator.requests) == (2, True, [])
-
-
-def test_an_older_coordinator_gets_the_upgrade_hint(coordinator):
-    result = create(coordinator, "--bind", "shop")
-    assert (result.exit_code, result.stdout) == (5, "")
-    assert "cloudless cluster upgrade --finish" in result.stderr

@@ -45,16 +45,6 @@ def test_a_notice_goes_to_stderr_and_is_not_a_failure(coordinator):
     assert result.stderr == "warning: node n1: some output is missing\n"
 
 
-def test_an_older_coordinator_is_reported(coordinator):
-    coordinator.answer(rpc_catalog.READ_LOGS, [ReadLogsResponse(task_id="web-a", stream="stdout", data=b"one\n")])
-    result = run(coordinator, "workload", "logs", "web", "--since", "1h")
-    assert (result.exit_code, result.stdout) == (0, "[web-a] one\n")
-    assert "the coordinator is older than 0.5" in result.stderr
-    coordinator.answer(rpc_catalog.GET_TASK, workload_pb2.GetTaskResponse())
-    result = run(coordinator, "task", "logs", "web-a", "--attempt", "1")
-    assert (result.stdout, "does not support --attempt" in str(result.exception) + result.stderr) == ("", True)
-
-
 def test_explain_lists_the_crashes_of_this_workload(coordinator):
     now_ms = round(time.time() * 1000)
     record = {"namespace": "default", "name": "web", "created_at_ms": now_ms - 3 * 86_400_000}

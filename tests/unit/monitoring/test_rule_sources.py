@@ -33,8 +33,8 @@ PROBES = {
 ADVICE = {
     "the cluster recovers automatically": "leader-flapping restarted-itself fragmented",
     "affects only a joining host": "member-unstarted learner-stuck node-taken",
-    "concerns versions": """version-skew upgrade-unfinished etcd-refused etcd-degraded etcd-old older-defaults
-        defaults-left-out agents-ahead release-old""",
+    "concerns versions": """version-skew upgrade-unfinished etcd-refused etcd-degraded etcd-old
+        agents-ahead release-old""",
     "describes the user's configuration": """nodes-unbalanced
         even-voters volumes-unprotected single-point-of-failure nodes-cordoned
         host-port-conflict plain-mode plain-mode-local task-traffic-unencrypted ports-left-open ports-fixed

@@ -1,40 +1,30 @@
-"""Decide whether the proxy writes the request log, and whether its lines have details."""
+"""Decide whether the proxy writes the request log."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 
 from loguru import logger
 
 from cloudless.adapters.caddy.proxy_directory import ProxyDirectory
-from cloudless.core import feature_gates
 from cloudless.core.network.proxy.request_log import REQUEST_LOG
 from cloudless.core.network.proxy.served_routes import RequestLogging
-from cloudless.core.versions import has_reached
-
-_DETAILS_MARKER = f"{REQUEST_LOG}.details"
-"""An empty file that exists once the cluster has reached the feature level for details."""
 
 
 class RequestLogSwitch:
     """Caddy rejects its whole configuration if it cannot open a log, so the log stays off until its file is usable."""
 
     def __init__(self, home: ProxyDirectory, *, is_enabled: bool) -> None:
-        self.feature_level = ""
         self._home = home
         self._is_enabled = is_enabled
         self._is_prepared = False
-        self._has_marker = False
         self._has_deleted = False
         self._error = ""
 
     async def plan_logging(self) -> RequestLogging | None:
-        if not self._is_enabled or not self._has_feature_level():
-            self._is_prepared = False
-        elif not self._is_prepared or self._has_marker != self._allows_details():
+        if self._is_enabled and not self._is_prepared:
             await asyncio.to_thread(self._prepare_files)
-        return RequestLogging(has_details=self._has_marker) if self._is_prepared else None
+        return RequestLogging() if self._is_prepared else None
 
     async def delete_unwanted_files(self, *, is_obsolete: bool = False) -> None:
         """Delete the log if it is obsolete or turned off. Call this when Caddy has stopped writing it."""
@@ -52,19 +42,9 @@ class RequestLogSwitch:
         """Make the next call of `plan_logging` check the file again."""
         self._is_prepared = False
 
-    def _has_feature_level(self) -> bool:
-        if self.feature_level:
-            return has_reached(self.feature_level, feature_gates.USAGE_HISTORY)
-        # Until a coordinator sends the level, a restarted agent keeps the previous state, which avoids two reloads.
-        return self._is_prepared or os.path.lexists(self._home.path / REQUEST_LOG)
-
-    def _allows_details(self) -> bool:
-        return has_reached(self.feature_level, feature_gates.REQUEST_LOG) if self.feature_level else self._has_marker
-
     def _prepare_files(self) -> None:
         try:
             self._home.prepare_log(REQUEST_LOG)
-            self._update_marker()
             self._is_prepared, self._has_deleted, self._error = True, False, ""
         except OSError as error:
             if str(error) != self._error:
@@ -78,11 +58,3 @@ class RequestLogSwitch:
                 path.unlink(missing_ok=True)
         except OSError as error:
             logger.warning("cannot delete the proxy's request log: {}", error)
-
-    def _update_marker(self) -> None:
-        path = self._home.path / _DETAILS_MARKER
-        if self.feature_level and self._allows_details():
-            self._home.prepare_log(_DETAILS_MARKER)
-        elif self.feature_level:
-            path.unlink(missing_ok=True)
-        self._has_marker = os.path.lexists(path)

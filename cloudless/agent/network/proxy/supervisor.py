@@ -85,7 +85,7 @@ class Supervisor:
 
     @property
     def is_logging_details(self) -> bool:
-        return RequestLogging(has_details=True) in self.loaded
+        return RequestLogging() in self.loaded
 
     async def serve(
         self, plan: tuple[Item, ...], names_port: int, should_postpone: Callable[[tuple[Item, ...]], bool]

@@ -10,7 +10,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import Blob, decode_index, list_blobs
-from cloudless.errors import ImageMissing, MethodNotAllowed, NotFound, Unavailable
+from cloudless.errors import ImageMissing, NotFound, Unavailable
 from cloudless.rpc.v1.artifact_pb2 import InspectArtifactRequest
 
 _TIMEOUT_S = 60.0
@@ -23,7 +23,7 @@ def read_index(client: Client, namespace: str, digest: str) -> Index:
 def read_heads(
     client: Client, namespace: str, digest: str, positions: Sequence[int], size_bytes: int = 0
 ) -> list[bytes]:
-    """Return the first bytes of the blobs at `positions`. Coordinators before 0.12 always return 16 bytes."""
+    """Return the first bytes of the blobs at `positions`."""
     request = InspectArtifactRequest(namespace=namespace, digest=digest, heads=positions, head_bytes=size_bytes)
     return _inspect(client, request) if positions else []
 
@@ -34,7 +34,7 @@ def read_architecture(client: Client, namespace: str, digest: str) -> str:
     def read_blob(blob: Blob) -> bytes:
         return b"".join(read_heads(client, namespace, digest, [list_blobs(index).index(blob)], blob.size_bytes))
 
-    with suppress(ImageMissing, MethodNotAllowed, NotFound, Unavailable):
+    with suppress(ImageMissing, NotFound, Unavailable):
         index = read_index(client, namespace, digest)
         return read_saved_image(index, read_blob).architecture
     return ""

@@ -35,7 +35,7 @@ from cloudless.core.artifacts.docker_save_archive import LAYERS_MAX, SavedImage
 from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.model import ArtifactKind, ExecutorKind
-from cloudless.errors import CloudlessError, MethodNotAllowed, NotFound, TemporaryError, Unavailable
+from cloudless.errors import CloudlessError, NotFound, TemporaryError, Unavailable
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
 from cloudless.rpc.v1.objects_pb2 import ARTIFACT_KIND_IMAGE
@@ -111,7 +111,8 @@ class ImagePusher:
         with suppress(CloudlessError):
             name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
             local = self._inspect(name)
-            if (name, local.id) not in self._list_images() and (found := self._find_layers(name, local)) is not None:
+            if (name, local.id) not in self._list_images():
+                found = self._find_layers(name, local)
                 self._worker = self._worker or BackgroundWorker()
                 self._worker.submit(f"export {image}", lambda: self._prepare_export(local, found))
 
@@ -183,7 +184,7 @@ class ImagePusher:
 
         if existing.node_ids:
             begin.image_id = local.id
-            with suppress(BlobNotExported, MethodNotAllowed, NotFound, TemporaryError, Unavailable):
+            with suppress(BlobNotExported, NotFound, TemporaryError, Unavailable):
                 index = read_index(self.client, self._namespace, existing.digest)
                 return push_tree(self.client, deepcopy(begin), Tree(index, {}))
         export = self._export_image(local, pb.FindImageLayersResponse())
@@ -208,12 +209,10 @@ class ImagePusher:
             self._delete_unused_spools(keep=self._export.spool)
         return self._export
 
-    def _find_layers(self, name: str, image: LocalImage) -> pb.FindImageLayersResponse | None:
-        """Return the layers that the cluster has, or None if the coordinator is older than 0.8."""
+    def _find_layers(self, name: str, image: LocalImage) -> pb.FindImageLayersResponse:
+        """Return the layers that the cluster has."""
         request = pb.FindImageLayersRequest(namespace=self._namespace, name=name, diff_ids=image.diff_ids[:LAYERS_MAX])
-        with suppress(MethodNotAllowed):
-            return self.client.call(FIND_IMAGE_LAYERS, request)
-        return None
+        return self.client.call(FIND_IMAGE_LAYERS, request)
 
     def _prepare_export(self, image: LocalImage, found: pb.FindImageLayersResponse) -> None:
         """Export the layers that are neither in `found` nor in an earlier export, which will be uploaded first."""
@@ -233,10 +232,10 @@ class ImagePusher:
         self._prepared.clear()  # The disk may be full.
         self._delete_unused_spools()
 
-    def _take_prepared(self, image: LocalImage, found: pb.FindImageLayersResponse | None) -> _Export | None:
+    def _take_prepared(self, image: LocalImage, found: pb.FindImageLayersResponse) -> _Export | None:
         """Return the background export of an image, if the cluster now has all layers that the export omits."""
         export = self._prepared.pop(image.id, None)
-        if export is None or found is None:
+        if export is None:
             return None
         # The layers of an earlier export were compressed when it was uploaded.
         exported = replace(export.exported, image=_to_known_layers(found, self._namespace).apply_to(export.image))
@@ -249,15 +248,16 @@ class ImagePusher:
             shutil.rmtree(spool, ignore_errors=True)
             self._spools.remove(spool)
 
-    def _export_image(self, image: LocalImage, found: pb.FindImageLayersResponse | None) -> _Export:
-        """Export the layers that are not in `found`. If `found` is None, export all with `docker save`."""
+    def _export_image(self, image: LocalImage, found: pb.FindImageLayersResponse) -> _Export:
+        """Export the layers that are not in `found`."""
         self._export = None
         self._delete_unused_spools()
         self._spools.append(spool := Path(tempfile.mkdtemp(prefix="cloudless-push-")))
         exported = self._read_layers(image, found, spool)
-        return _Export(image.id, exported, found or pb.FindImageLayersResponse(), spool)
+        return _Export(image.id, exported, found, spool)
 
     def _read_layers(self, image: LocalImage, found: pb.FindImageLayersResponse | None, spool: Path) -> ExportedImage:
+        """If `found` is None, export all layers with `docker save`."""
         from cloudless.client.operations.artifacts.layer_export import LayerExportError, export_missing_layers
 
         known, reason = KnownLayers() if found is None else _to_known_layers(found, self._namespace), ""

@@ -19,7 +19,7 @@ from cloudless.client.transport.rpc_catalog import (
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import parse_artifact_name
 from cloudless.core.model import ArtifactKind
-from cloudless.errors import Conflict, MethodNotAllowed, NotFound, Unavailable
+from cloudless.errors import Conflict, NotFound, Unavailable
 from cloudless.rpc.v1.artifact_pb2 import (
     Artifact,
     DeleteArtifactRequest,
@@ -74,13 +74,7 @@ def preview_release_limit(
     request = LimitKeptReleasesRequest(
         namespace=namespace, count=count, dry_run=True, older_than_s=min(older_than_s, AGE_MAX_S)
     )
-    try:
-        return client.call(LIMIT_KEPT_RELEASES, request)
-    except MethodNotAllowed as error:
-        raise Conflict(
-            "cannot limit the kept releases, because the cluster is older than version 0.14",
-            hint="run `cloudless upgrade`",
-        ) from error
+    return client.call(LIMIT_KEPT_RELEASES, request)
 
 
 def limit_kept_releases(client: Client, namespace: str, count: int) -> None:

@@ -15,11 +15,10 @@ from cloudless.client.operations.identity.join_tokens import (
     to_role,
 )
 from cloudless.client.progress import warn
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import CREATE_CI_CREDENTIAL
 from cloudless.core.cluster.seeds.seeds import parse_seed
 from cloudless.core.identity.identity_uri import IdentityKind
-from cloudless.errors import CloudlessError, Conflict, NotFound
+from cloudless.errors import CloudlessError, NotFound
 from cloudless.rpc.v1.identity_pb2 import CreateCiCredentialRequest
 
 if TYPE_CHECKING:
@@ -63,8 +62,7 @@ def create_credential(
         previews_max=previews_max,
         csr_pem=build_csr(key),
     )
-    with require_version("0.6", "create a CI credential", Conflict):
-        response = client.call(CREATE_CI_CREDENTIAL, request)
+    response = client.call(CREATE_CI_CREDENTIAL, request)
     credential = CiCredential(
         name=name,
         key=key_to_bytes(key),
@@ -101,8 +99,7 @@ def choose_login_addresses(client: Client, own_addresses: Sequence[str]) -> tupl
 
 def list_credentials(client: Client, read: ReadOptions | None = None) -> list[IdentityRecord]:
     """Return all CI credentials, including revoked and expired credentials."""
-    # Filter here, because older coordinators reject the kind.
-    return [item.record for item in list_identities(client, read=read) if item.kind == IdentityKind.CI.value]
+    return [item.record for item in list_identities(client, IdentityKind.CI.value, read)]
 
 
 def revoke_credential(client: Client, name: str, reason: str = "") -> None:

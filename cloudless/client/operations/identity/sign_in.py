@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.rpc.v1 import sign_in_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import OidcAccount, Role
 
@@ -15,10 +14,6 @@ if TYPE_CHECKING:
     from cloudless.rpc.v1.common_pb2 import ReadOptions
 
 
-_require_support = require_version("0.11", "manage console sign-in")
-
-
-@_require_support
 def create_link(
     client: Client, name: str = "", role: str | None = None, namespaces: Sequence[str] = (), ttl_s: int = 0
 ) -> pb.CreateSignInLinkResponse:
@@ -26,44 +21,36 @@ def create_link(
     return client.call(rpc.CREATE_SIGN_IN_LINK, request)
 
 
-@_require_support
 def grant_role(client: Client, name: str, role: str | None, namespaces: Sequence[str], account_id: str) -> None:
     request = pb.GrantRoleRequest(name=name, role=_to_wire_role(role), namespaces=namespaces, account_id=account_id)
     client.call(rpc.GRANT_ROLE, request)
 
 
-@_require_support
 def list_sessions(client: Client, read: ReadOptions | None = None) -> Sequence[pb.ConsoleSessionInfo]:
     return client.call(rpc.LIST_SESSIONS, pb.ListSessionsRequest(read=read)).sessions
 
 
-@_require_support
 def revoke_session(client: Client, session_id: str) -> None:
     client.call(rpc.REVOKE_SESSION, pb.RevokeSessionRequest(id=session_id))
 
 
-@_require_support
 def list_accounts(client: Client, read: ReadOptions | None = None) -> Sequence[OidcAccount]:
     return client.call(rpc.LIST_OIDC_ACCOUNTS, pb.ListOidcAccountsRequest(read=read)).accounts
 
 
-@_require_support
 def delete_account(client: Client, account_id: str) -> None:
     client.call(rpc.DELETE_OIDC_ACCOUNT, pb.DeleteOidcAccountRequest(id=account_id))
 
 
-@_require_support
 def get_provider(client: Client, read: ReadOptions | None = None) -> pb.GetOidcProviderResponse:
     return client.call(rpc.GET_OIDC_PROVIDER, pb.GetOidcProviderRequest(read=read))
 
 
-@_require_support
 def set_provider(client: Client, issuer: str, client_id: str, client_secret: str) -> None:
     request = pb.SetOidcProviderRequest(issuer=issuer, client_id=client_id, client_secret=client_secret)
     client.call(rpc.SET_OIDC_PROVIDER, request)
 
 
-@_require_support
 def delete_provider(client: Client) -> None:
     client.call(rpc.DELETE_OIDC_PROVIDER, pb.DeleteOidcProviderRequest())
 

@@ -9,7 +9,7 @@ from cloudless.client.identity.allowed_namespaces import list_bound_namespaces
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.rpc_catalog import LIST_AUDIT_EVENTS, LIST_EVENTS
 from cloudless.core.text.event_subjects import namespace_of_subject
-from cloudless.errors import HistoryUnavailable, MethodNotAllowed, NotFound
+from cloudless.errors import HistoryUnavailable, NotFound
 from cloudless.rpc.v1.event_pb2 import ListAuditEventsRequest, ListEventsRequest, ListEventsResponse
 
 if TYPE_CHECKING:
@@ -30,10 +30,7 @@ def list_audit_events(client: Client, since_ms: int, *, subject: str = "", names
     request = ListAuditEventsRequest(since_ms=since_ms, subject=subject, namespace="" if subject else namespace)
     events: list[EventRecord] = []
     while True:
-        try:
-            page = client.call(LIST_AUDIT_EVENTS, request)
-        except MethodNotAllowed as error:
-            raise MethodNotAllowed("the coordinators keep no audit trail", hint="run `cloudless upgrade`") from error
+        page = client.call(LIST_AUDIT_EVENTS, request)
         events += page.events
         if not page.next_token:
             return events
@@ -75,7 +72,6 @@ class EventFeed:
         return filter(self._filter.matches_new, events) if self._filter else events
 
     def _list(self, limit: int) -> ListEventsResponse:
-        # Coordinators older than 0.11 ignore the namespace, so the events are also filtered in this class.
         request = ListEventsRequest(read=self._read, subject=self._subject, namespace=self._namespace, limit=limit)
         return self._client.call(LIST_EVENTS, request)
 

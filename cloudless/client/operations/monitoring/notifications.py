@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
-
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import (
     DELETE_DESTINATION,
     LIST_DESTINATIONS,
@@ -13,7 +10,7 @@ from cloudless.client.transport.rpc_catalog import (
     TEST_DESTINATION,
 )
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, Unavailable
+from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import notification_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -23,27 +20,23 @@ APPRISE_TIMEOUT_S = 40.0
 
 def set_destination(client: Client, name: str, url: str, *, heartbeat: bool = False) -> bool:
     """Add a destination or replace its URL. Return whether the destination already existed."""
-    with _explain_old_coordinator():
-        request = pb.SetDestinationRequest(name=name, url=url, heartbeat=heartbeat)
-        return client.call(SET_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S)).replaced
+    request = pb.SetDestinationRequest(name=name, url=url, heartbeat=heartbeat)
+    return client.call(SET_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S)).replaced
 
 
 def list_destinations(client: Client, *, read: ReadOptions | None = None) -> list[pb.DestinationInfo]:
-    with _explain_old_coordinator():
-        return list(client.call(LIST_DESTINATIONS, pb.ListDestinationsRequest(read=read)).destinations)
+    return list(client.call(LIST_DESTINATIONS, pb.ListDestinationsRequest(read=read)).destinations)
 
 
 def match_destinations(client: Client, url: str) -> list[str]:
     """Return the names of the destinations that send notifications to exactly this URL."""
-    with require_version("0.12", "compare notification URLs", Conflict):
-        return list(client.call(MATCH_DESTINATIONS, pb.MatchDestinationsRequest(url=url)).names)
+    return list(client.call(MATCH_DESTINATIONS, pb.MatchDestinationsRequest(url=url)).names)
 
 
 def send_test_notification(client: Client, name: str, *, read: ReadOptions | None = None) -> None:
     """Make a coordinator send a test message or a heartbeat. Raises Unavailable if the delivery fails."""
-    with _explain_old_coordinator():
-        request = pb.TestDestinationRequest(name=name, read=read)
-        response = client.call(TEST_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S))
+    request = pb.TestDestinationRequest(name=name, read=read)
+    response = client.call(TEST_DESTINATION, request, timeout_s=max(client.timeout_s, APPRISE_TIMEOUT_S))
     if response.error:
         raise Unavailable(
             f"coordinator {response.header.coordinator_id} cannot send to the destination {name}: {response.error}",
@@ -53,9 +46,4 @@ def send_test_notification(client: Client, name: str, *, read: ReadOptions | Non
 
 
 def delete_destination(client: Client, name: str) -> None:
-    with _explain_old_coordinator():
-        client.call(DELETE_DESTINATION, pb.DeleteDestinationRequest(name=name))
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.9", "manage notifications", Conflict)
+    client.call(DELETE_DESTINATION, pb.DeleteDestinationRequest(name=name))

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
-
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import SILENCE_PROBLEM, UNSILENCE_PROBLEM
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict
 from cloudless.rpc.v1 import notification_pb2 as pb
 
 _INT64_MAX = 2**63 - 1
@@ -15,14 +11,8 @@ _INT64_MAX = 2**63 - 1
 
 def silence_problem(client: Client, problem_id: str, duration_s: int, reason: str) -> None:
     request = pb.SilenceProblemRequest(problem_id=problem_id, duration_s=min(duration_s, _INT64_MAX), reason=reason)
-    with _explain_old_coordinator():
-        client.call(SILENCE_PROBLEM, request)
+    client.call(SILENCE_PROBLEM, request)
 
 
 def unsilence_problem(client: Client, problem_id: str) -> None:
-    with _explain_old_coordinator():
-        client.call(UNSILENCE_PROBLEM, pb.UnsilenceProblemRequest(problem_id=problem_id))
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.12", "manage silences", Conflict)
+    client.call(UNSILENCE_PROBLEM, pb.UnsilenceProblemRequest(problem_id=problem_id))

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from cloudless.client.operations.network.certificates import warn_about_incomplete_chain
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import GET_CONSOLE_STATUS, PUBLISH_CONSOLE, UNPUBLISH_CONSOLE
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError
@@ -21,8 +19,7 @@ if TYPE_CHECKING:
 
 
 def get_console_status(client: Client, *, read: ReadOptions | None = None) -> pb.GetConsoleStatusResponse:
-    with _explain_old_coordinator():
-        return client.call(GET_CONSOLE_STATUS, pb.GetConsoleStatusRequest(read=read))
+    return client.call(GET_CONSOLE_STATUS, pb.GetConsoleStatusRequest(read=read))
 
 
 def publish_console(
@@ -33,8 +30,7 @@ def publish_console(
     if bundle is not None:
         request.certificate, request.private_key = bundle.chain.pem, bundle.key_pem.decode()
         warn_about_incomplete_chain(bundle)
-    with _explain_old_coordinator():
-        response = client.call(PUBLISH_CONSOLE, request)
+    response = client.call(PUBLISH_CONSOLE, request)
     if response.replaced_host:
         warn(f"the console is no longer served at {response.replaced_host}, and its users must sign in again")
     return response
@@ -58,9 +54,4 @@ def wait_until_served(client: Client, timeout_s: float) -> pb.GetConsoleStatusRe
 
 def unpublish_console(client: Client) -> bool:
     """Make the console private. Return False if it was already private."""
-    with _explain_old_coordinator():
-        return client.call(UNPUBLISH_CONSOLE, pb.UnpublishConsoleRequest()).changed
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.11", "publish the console", alternative="run `cloudless console`")
+    return client.call(UNPUBLISH_CONSOLE, pb.UnpublishConsoleRequest()).changed

@@ -12,7 +12,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.network.requests.omissions import UNREACHABLE
 from cloudless.core.network.requests.request_filter import PAGE_SIZE_MAX
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import AgentUnreachable, CloudlessError, MethodNotAllowed
+from cloudless.errors import AgentUnreachable, CloudlessError
 from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest, ListRequestsResponse, RequestLine
 
 POLL_INTERVAL_S = 1.0
@@ -108,12 +108,7 @@ class RequestFeed:
     def _read_page(self, cursor: str = "", *, limit: int = PAGE_SIZE_MAX, tail: bool = False) -> ListRequestsResponse:
         request = ListRequestsRequest(cursor=cursor, limit=min(limit, PAGE_SIZE_MAX), tail=tail)
         request.MergeFrom(self._query)
-        try:
-            page = self._client.call(LIST_REQUESTS, request)
-        except MethodNotAllowed as error:
-            raise MethodNotAllowed(
-                "the coordinator is older than version 0.14 and has no request log", hint="upgrade the cluster"
-            ) from error
+        page = self._client.call(LIST_REQUESTS, request)
         self._has_found_id |= bool(self._query.id and page.requests)
         if not self._has_found_id:
             self._report_omissions(page)

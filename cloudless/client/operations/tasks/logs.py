@@ -15,7 +15,7 @@ from cloudless.client.transport import cancellation
 from cloudless.client.transport.rpc_catalog import READ_LOGS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import AgentUnreachable, CloudlessError, FieldViolation, InvalidSpec, Unavailable, UserError
+from cloudless.errors import AgentUnreachable, CloudlessError, FieldViolation, InvalidSpec, Unavailable
 from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest, ReadLogsResponse
 
 _JUST_NOW_S = 0.001
@@ -24,7 +24,6 @@ _RETRY_DELAY_S = 0.2
 _ESTABLISHED_MARGIN_S = 5.0
 """A stream that outlasts the request timeout by this margin counts as established, even if it had no output."""
 _FAILING_S_MAX = 60.0
-_AGE_S_MAX = 365 * 86_400.0
 LINE_BYTES_MAX = 256 * 1024
 """Longer lines are returned in parts, because a program may write indefinitely without a newline."""
 
@@ -87,8 +86,6 @@ def build_log_request(
         raise InvalidSpec([FieldViolation("previous", "cannot be combined with `follow`")])
     if attempt and (follow or previous):
         raise InvalidSpec([FieldViolation("attempt", "cannot be combined with `follow` or `previous`")])
-    if since_ms:  # Coordinators older than 0.14 support only an age.
-        since = min(max(0, time.time() - since_ms / 1000) + _OVERLAP_S, _AGE_S_MAX)
     # In the request, 0 lines selects the default. A tail of 0 therefore asks for the output from now on.
     lines, since_s = (1, _JUST_NOW_S) if tail == 0 else (tail or 0, since or 0)
     return ReadLogsRequest(
@@ -102,7 +99,7 @@ def build_log_request(
         since_ms=since_ms if tail != 0 else 0,
         until_ms=until_ms,
         timestamps=timestamps,
-        history=bool(attempt) or (bool(since or until_ms or task_id) and not previous and tail != 0),
+        history=bool(attempt) or (bool(since or since_ms or until_ms or task_id) and not previous and tail != 0),
         attempt=attempt or 0,
     )
 
@@ -112,48 +109,23 @@ class _HistoryStatus:
 
     def __init__(self, request: ReadLogsRequest, prefix: str) -> None:
         self.is_pending = request.history
-        self._request = request
         self._prefix = prefix
-        self._is_supported = False
         self._reported: set[str] = set()
 
     def accept(self, part: ReadLogsResponse) -> bool:
         """Process a response, and return whether it is also relevant for the caller."""
         if part.HasField("history_complete"):
-            self._is_supported, self.is_pending = True, self.is_pending and not part.history_complete
+            self.is_pending = self.is_pending and not part.history_complete
             return part.history_complete
         if part.notice:
             self._warn(part.notice)
             return False
-        self.check_support()
-        return True
-
-    def check_support(self) -> None:
-        """Report a coordinator that ignores the request for the history. Raises UserError for `--attempt`."""
-        if self._request.history and not self._is_supported:
-            self.is_pending = False
-            if self._request.attempt:
-                raise UserError(
-                    "the coordinator is older than version 0.5 and does not support --attempt",
-                    hint="use --previous, or upgrade the cluster",
-                )
-            self._warn("earlier attempts and replaced tasks are not shown, because the coordinator is older than 0.5")
+        return not part.until_ms  # The first response only confirms the end of the range.
 
     def _warn(self, text: str) -> None:
         if text not in self._reported:
             self._reported.add(text)
             warn(f"{self._prefix}{escape_controls(text)}")
-
-
-def _open_stream(client: Client, request: ReadLogsRequest) -> Iterator[ReadLogsResponse]:
-    """Start the RPC. Raises UserError if the coordinator ignores the end of the range."""
-    parts = iter(client.stream(READ_LOGS, request))
-    if request.until_ms and not next(parts, ReadLogsResponse()).until_ms:
-        raise UserError(
-            "the coordinator is older than version 0.14 and does not support --until",
-            hint="use --since with --timestamps, or upgrade the cluster",
-        )
-    return parts
 
 
 def read_logs(client: Client, request: ReadLogsRequest, notice_prefix: str = "") -> Iterator[ReadLogsResponse | None]:
@@ -171,12 +143,11 @@ def read_logs(client: Client, request: ReadLogsRequest, notice_prefix: str = "")
     while True:
         started_s = time.monotonic()
         try:
-            for part in _open_stream(client, resume_request):
+            for part in client.stream(READ_LOGS, resume_request):
                 last_received_s = last_connected_s = time.monotonic()
                 chunks = part.batch.responses or [part]
                 newest_at_ms = max(newest_at_ms, *(chunk.at_ms for chunk in chunks))
                 yield from filter(history.accept, chunks)
-            history.check_support()
             return
         except CloudlessError as error:
             now_s = time.monotonic()

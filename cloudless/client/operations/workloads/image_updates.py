@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
-
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import LIST_DEPLOYED_IMAGES, SET_IMAGE_NOTICES, UPDATE_IMAGE
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict
 from cloudless.rpc.v1 import image_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 
@@ -16,15 +12,13 @@ REGISTRY_TIMEOUT_S = 40.0
 
 def check_images(client: Client, namespace: str, *, read: ReadOptions | None = None) -> list[pb.DeployedImage]:
     request = pb.ListDeployedImagesRequest(read=read, namespace=namespace, refresh=True)
-    with _explain_old_coordinator():
-        response = client.call(LIST_DEPLOYED_IMAGES, request, timeout_s=max(client.timeout_s, REGISTRY_TIMEOUT_S))
+    response = client.call(LIST_DEPLOYED_IMAGES, request, timeout_s=max(client.timeout_s, REGISTRY_TIMEOUT_S))
     return list(response.images)
 
 
 def plan_update(client: Client, namespace: str, image: str) -> pb.UpdateImageResponse:
     request = pb.UpdateImageRequest(namespace=namespace, image=image, dry_run=True)
-    with _explain_old_coordinator():
-        return client.call(UPDATE_IMAGE, request, timeout_s=max(client.timeout_s, REGISTRY_TIMEOUT_S))
+    return client.call(UPDATE_IMAGE, request, timeout_s=max(client.timeout_s, REGISTRY_TIMEOUT_S))
 
 
 def deploy_update(client: Client, namespace: str, image: str, plan: pb.UpdateImageResponse) -> pb.UpdateImageResponse:
@@ -43,9 +37,4 @@ def deploy_update(client: Client, namespace: str, image: str, plan: pb.UpdateIma
 
 
 def set_image_notices(client: Client, destination: str, *, enabled: bool) -> None:
-    with _explain_old_coordinator():
-        client.call(SET_IMAGE_NOTICES, pb.SetImageNoticesRequest(name=destination, enabled=enabled))
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.12", "manage image updates", Conflict)
+    client.call(SET_IMAGE_NOTICES, pb.SetImageNoticesRequest(name=destination, enabled=enabled))

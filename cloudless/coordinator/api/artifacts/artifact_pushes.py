@@ -19,7 +19,6 @@ from cloudless.coordinator.api.artifacts.artifacts import parse_artifact_kind, t
 from cloudless.coordinator.api.artifacts.image_stages import StageRelay, StageTarget
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, with_puts
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import (
     StoredArtifact,
     add_version,
@@ -34,7 +33,6 @@ from cloudless.core.artifacts.references import find_uses, map_uses
 from cloudless.core.artifacts.replica_placement import (
     COPIES,
     HOLDERS_MAX,
-    can_stage_images,
     is_degraded,
     list_reachable,
     list_stable_holders,
@@ -45,9 +43,7 @@ from cloudless.core.artifacts.replica_placement import (
 from cloudless.core.compose.releases.uploads import add_pending_version
 from cloudless.core.model import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of, require_level
 from cloudless.core.state.preview_catalog import get_project
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError, Conflict, Denied, FieldViolation, InvalidSpec, TooLarge, Unauthenticated
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
@@ -100,19 +96,18 @@ class ArtifactPushHandler:
         name = parse_artifact_name(ArtifactKind.IMAGE, namespace, request.name)
         push = _Push(namespace, ArtifactKind.IMAGE, name, digest="", image_id="")
         view = await self._access.read_view(request.read, context)
-        can_stage = can_stage_images(view)
 
         async def search(node_id: str) -> pb.FindImageLayersResponse:
             layers: Sequence[pb.StoredLayer] = ()
             if images := push.list_readable_images(view, node_id):
-                query = pb.FindStoredLayersRequest(images=images, diff_ids=request.diff_ids, without_zstd=not can_stage)
+                query = pb.FindStoredLayersRequest(images=images, diff_ids=request.diff_ids)
                 with suppress(CloudlessError):  # The push then sends the layers.
                     layers = await self._transfers.find_layers(node_id, query)
             return pb.FindImageLayersResponse(node_id=node_id if layers else "", layers=layers)
 
         responses = await asyncio.gather(*map(search, _list_nodes_to_search(view, push)))
         best = max(responses, key=_measure_layers, default=pb.FindImageLayersResponse())
-        best.can_stage = can_stage
+        best.can_stage = True
         for layer in best.layers:
             if layer.namespace == get_project(view, namespace):  # A preview can trust the diff IDs of its project.
                 layer.namespace = namespace
@@ -124,7 +119,6 @@ class ArtifactPushHandler:
         begin = await _read_begin(requests)
         push = _validate_push(begin)
         view = await self._access.read_view(ReadOptions(), context)
-        require_level(view, "staged images", feature_gates.STAGED_IMAGES)
         ranked = _rank_nodes(view, push, begin)
         yield PushResponse(accepted=_accept(view, push, ranked))
         ref = pb.ArtifactRef(namespace=push.namespace, digest=push.digest)
@@ -171,18 +165,16 @@ class ArtifactPushHandler:
         require_pushable(view, push.namespace, push.kind, push.name)
         stored, holder = push.find(view), ArtifactHolder(node_id=node_id, agent_id=received.agent_id)
         version = stored.find(push.digest)
-        may_expire = version.built if version else has_reached(feature_level_of(view), feature_gates.IMAGE_EXPIRY)
-        expires = push.built and may_expire
+        expires = push.built and (version is None or version.built)
         if version is not None and version is stored.newest and not version.pending:
             # A container engine may assign a new ID to the same content. The next push compares this ID.
             updated = replace(with_holder(view, version, holder), image_id=push.image_id, built=expires)
             versions, reason = (*stored.record.versions[:-1], updated), f"{stored.title} was pushed again"
             return WriteDecision(with_versions(stored, versions, reason) if updated != version else None, {})
-        awaits_release = push.pending and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
         version = replace(
             version or ArtifactVersion(digest=push.digest, size_bytes=received.size_bytes, files=received.files),
             built=expires,
-            pending=awaits_release and (version is None or version.pending),  # A rollback may need an earlier version.
+            pending=push.pending and (version is None or version.pending),  # A rollback may need an earlier version.
             pushed_at_ms=self._access.clock.wall_ms(),
             pushed_by=current_actor(),
             image_id=push.image_id,
@@ -190,7 +182,7 @@ class ArtifactPushHandler:
         uses = find_uses(map_uses(view), stored)
         # Old backups must not block a deployment.
         needed = {use.digest for use in uses if not use.by_backup}
-        add = add_pending_version if awaits_release else add_version
+        add = add_pending_version if push.pending else add_version
         change = add(stored, with_holder(view, version, holder), needed, {use.digest for use in uses})
         subject = f"{push.kind.value}/{push.namespace}/{push.name}"
         event = self._access.event(
@@ -295,7 +287,6 @@ def _rank_nodes(view: View, push: _Push, begin: pb.PushArtifactRequest.Begin) ->
 
     Raises Conflict if the cluster cannot accept the push.
     """
-    require_level(view, "pushed images and folders", feature_gates.ARTIFACTS)
     require_pushable(view, push.namespace, push.kind, push.name)
     stored = push.find(view)
     favored, avoided = set(begin.staged_node_ids or begin.task_node_ids), set(begin.avoided_node_ids)
@@ -304,8 +295,7 @@ def _rank_nodes(view: View, push: _Push, begin: pb.PushArtifactRequest.Begin) ->
     if not targets:
         raise Conflict(
             f"no node is available to store {stored.title}",
-            hint=f"at least one reachable, undrained node with agent version {feature_gates.ARTIFACTS} or later is "
-            "required; check with `cloudless node list`",
+            hint="at least one reachable, undrained node is required; check with `cloudless node list`",
         )
     return targets
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from cloudless.coordinator.api.artifacts.artifacts import to_artifact
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, serialize_request, with_puts
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.image_cleanup import (
     list_idle_digests,
     list_prune_commands,
@@ -18,7 +17,6 @@ from cloudless.core.artifacts.image_cleanup import (
 )
 from cloudless.core.artifacts.kept_releases import KEPT_MIN, RELEASES_MAX
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import artifact_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -74,7 +72,6 @@ class ImageCleanupHandlers:
 
 
 def _select_namespaces(view: View, namespace: str) -> list[str]:
-    require_level(view, "limits for the kept releases", feature_gates.KEPT_RELEASES)
     if not (projects := select_projects(view, namespace)):
         scope = f"namespace {namespace}" if namespace else "the cluster"
         raise NotFound(

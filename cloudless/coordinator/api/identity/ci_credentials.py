@@ -14,12 +14,10 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.identity.enrollment import parse_role
 from cloudless.coordinator.api.state_access import WriteDecision, with_puts
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.core import feature_gates
 from cloudless.core.identity.ca_rotation import list_authorities
 from cloudless.core.identity.ci_credentials import TTL_DEFAULT_S, plan_credential, validate_credential
 from cloudless.core.model import AuthorityPhase, AuthorityPurpose, IdentityRecord, Role
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import identity_pb2 as pb
 
@@ -36,9 +34,6 @@ class CiCredentialHandlers:
         record = self._build_record(request)
 
         def decide(view: View) -> WriteDecision:
-            require_level(view, "CI credentials", feature_gates.CI_CREDENTIALS)
-            if record.previews_max:
-                require_level(view, "credentials for previews", feature_gates.PREVIEWS)
             answer = {"pins": _list_pins(view), "expires_at_ms": record.expires_at_ms}
             message = f"{record.role.value.lower()} with access to {', '.join(record.namespaces)}"
             event = self._access.event("CredentialCreated", f"ci/{record.name}", message)

@@ -39,15 +39,13 @@ from cloudless.coordinator.api.logs.source_selection import (
     list_target_tasks,
     select_log_sources,
 )
-from cloudless.coordinator.api.logs.time_range import is_following, require_until_support, resolve_range
+from cloudless.coordinator.api.logs.time_range import is_following, resolve_range
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
 from cloudless.coordinator.api.tasks import find_task
 from cloudless.coordinator.api.workloads import find_workload
-from cloudless.core import feature_gates
 from cloudless.core.manifest import DEFAULT_NAMESPACE
-from cloudless.core.state import Applied, Task, View
-from cloudless.core.versions import has_reached, level_of
-from cloudless.errors import AgentUnreachable, CloudlessError, FieldViolation, InvalidSpec, NotFound, Unavailable
+from cloudless.core.state import Applied
+from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
@@ -273,7 +271,6 @@ class _LogStream:
         """
         reported = False
         self._last_received_s.pop(source.task.id, None)
-        require_until_support(self._request, self._access.view.nodes.get(source.task.desired.node_id))
         while True:
             try:
                 return await (self._continue_history if self._request.history else self._stream_from_agent)(source)
@@ -289,8 +286,6 @@ class _LogStream:
         request, task_id, now_s = self._request, source.task.id, asyncio.get_running_loop().time
         last_received_s = self._last_received_s.get(task_id)
         from_start = source.from_start or last_received_s is not None
-        if request.previous:
-            _require_previous_support(self._access.view, source.task)
         async with connect_to_task_agent(self._access.view, source.task, self._dialler) as channel:
             # Compute this after connecting: `since_s` is relative to the request, and connecting can be slow.
             since_s = request.since_s if last_received_s is None else now_s() - last_received_s + OVERLAP_S
@@ -344,24 +339,6 @@ async def _send_in_batches(
     async with aclosing(group_into_batches(responses)) as batches:
         async for batch in batches:
             yield pb.ReadLogsResponse(batch=pb.ReadLogsBatch(responses=batch))
-
-
-def _require_previous_support(view: View, task: Task) -> None:
-    """Raise AgentUnreachable if the agent is too old to return the logs from a previous run of the task.
-
-    Such an agent would return the logs of the latest attempt instead.
-    """
-    node = view.nodes.get(task.desired.node_id)
-    if (
-        node is not None
-        and node.info is not None
-        and not has_reached(level_of(node.info.version), feature_gates.PREVIOUS_LOGS)
-    ):
-        raise AgentUnreachable(
-            f"the agent on node {node.id} runs version {node.info.version}, which cannot return the logs of previous "
-            "attempts",
-            hint="upgrade the agent",
-        )
 
 
 def _find_problems(request: pb.ReadLogsRequest) -> list[FieldViolation]:

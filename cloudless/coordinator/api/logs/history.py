@@ -24,18 +24,13 @@ from cloudless.coordinator.api.logs.source_selection import (
     list_target_tasks,
     select_initial_tasks,
 )
-from cloudless.coordinator.api.logs.time_range import require_until_support
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
-from cloudless.core import feature_gates
 from cloudless.core.state import Node, Task, View
-from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2_grpc import AgentLogServiceStub
 
-EXECUTOR_ATTEMPTS = 2
-"""The number of recent attempts whose logs are available without retention."""
 LOOKUP_TIMEOUT_S = 10.0
 IDLE_TIMEOUT_S = 45.0
 """An agent that sends nothing for this long is skipped, because the merge cannot continue without its next chunk."""
@@ -52,7 +47,7 @@ async def find_removed_task(view: View, task_id: str, namespace: str, dialler: D
 
     A task that the caller may not read causes the same error as an unknown task.
     """
-    nodes = [node for node in view.nodes.values() if _supports_history(node)]
+    nodes = [node for node in view.nodes.values() if node.info is not None]
     results = await asyncio.gather(*(_find_owner(view, node, task_id, dialler) for node in nodes))
     for node, owner in zip(nodes, results, strict=True):
         if isinstance(owner, agent_pb2.LogOwner) and namespace in ("", owner.namespace) and _may_read(view, owner):
@@ -92,10 +87,6 @@ def _may_read(view: View, owner: agent_pb2.LogOwner) -> bool:
     return may_see(owner.namespace) if exists else not allowed_namespaces()
 
 
-def _supports_history(node: Node) -> bool:
-    return node.info is not None and has_reached(level_of(node.info.version), feature_gates.LOG_HISTORY)
-
-
 class HistoryReader:
     """Reads the output that exists at the time of one request."""
 
@@ -110,27 +101,13 @@ class HistoryReader:
 
     async def read(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:
         """Yield the output in time order. Errors and notices are yielded as soon as they are known."""
-        level = self._view.cluster.feature_level if self._view.cluster else ""
-        if not has_reached(level, feature_gates.LOG_HISTORY) and self._may_need_more_attempts_than(EXECUTOR_ATTEMPTS):
-            yield pb.ReadLogsResponse(
-                notice="the output of earlier attempts and replaced tasks may be missing, because nodes retain logs "
-                "only after you run `cloudless cluster upgrade --finish`"
-            )
         try:
             sources = [self._prefetch(_reject_removed_node, *item) for item in self._list_removed_nodes()]
             for node in self._select_nodes():
                 tasks = [task for task in self._tasks if task.desired.node_id == node.id]
                 if notice := self._describe_replacement(node):
                     yield pb.ReadLogsResponse(notice=notice)
-                if _supports_history(node):
-                    sources.append(self._prefetch(self._read_node, node, tasks))
-                    continue
-                if self._may_need_more_attempts_than(1):
-                    yield pb.ReadLogsResponse(
-                        notice=f"the output of earlier attempts and replaced tasks on node {node.id} is missing, "
-                        f"because its agent is older than version {feature_gates.LOG_HISTORY}"
-                    )
-                sources += [self._prefetch(self._read_latest_attempt, node, [task]) for task in tasks]
+                sources.append(self._prefetch(self._read_node, node, tasks))
             async with aclosing(merge_by_time([(0, source) for source in sources])) as merged:
                 async for response in merged:
                     yield response
@@ -163,13 +140,6 @@ class HistoryReader:
             "may be missing, because the node's host was replaced or enrolled again at that time"
         )
 
-    def _may_need_more_attempts_than(self, count: int) -> bool:
-        """Return whether the request may need more than the latest `count` attempts of a stored task."""
-        if not (self._target.task_id and self._target.task_id in self._view.tasks):
-            return True
-        first = self._request.attempt or 1
-        return any(task.observed is not None and task.observed.attempt - first >= count for task in self._tasks)
-
     def _select_nodes(self) -> list[Node]:
         nodes = (node for _, node in sorted(self._view.nodes.items()) if node.info is not None)
         return [node for node in nodes if self._target.node_id in ("", node.id)]
@@ -187,7 +157,6 @@ class HistoryReader:
 
         async def pump() -> None:
             try:
-                require_until_support(self._request, node)
                 await read(node, tasks, queue.put)
             except Exception as error:  # the other nodes must still be read
                 await self._report_failure(node, tasks, str(error) or repr(error), queue.put)
@@ -232,25 +201,6 @@ class HistoryReader:
                         await send(pb.ReadLogsResponse(notice=f"node {node.id}: {chunk.data.decode(errors='replace')}"))
                     else:
                         await send(build_response(chunk.task_id, chunk.slot, chunk))
-
-    async def _read_latest_attempt(self, node: Node, tasks: Sequence[Task], send: _Send) -> None:
-        """Read a task from an agent that has no log history. Only its last two attempts can be requested."""
-        (task,), attempt = tasks, self._request.attempt
-        request = agent_pb2.ReadTaskLogsRequest(
-            task_id=task.id,
-            tail_lines=get_tail_lines(self._request),
-            since_s=self._request.since_s,
-            timestamps=True,
-            previous=task.observed is not None and 0 < attempt < task.observed.attempt,
-        )
-        try:
-            async with connect_to_node_agent(self._view, node.id, self._dialler) as channel:
-                call = AgentLogServiceStub(channel).ReadTaskLogs(request)
-                while (chunk := await _receive(call, node)) is not None:
-                    if attempt in (0, chunk.attempt):
-                        await send(build_response(task.id, task.desired.slot, chunk))
-        except NotFound:
-            return  # the task has not started, and the notice about the agent's version covers all other causes
 
 
 async def _reject_removed_node(node: Node, tasks: Sequence[Task], send: _Send) -> None:

@@ -12,7 +12,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url, encrypt_destination_url
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import NotificationDestination
 from cloudless.core.monitoring.notifications.data_loss_events import build_initial_status
 from cloudless.core.monitoring.notifications.destinations import (
@@ -47,7 +47,7 @@ class NotificationHandlers:
         register_secret(request.url)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "notifications", feature_gates.NOTIFICATIONS)
+            require_encryption(view, "notifications")
             existing = find_destination(view, name)
             _check_conflicts(view, existing, heartbeat=request.heartbeat)
             destination = replace(existing or self._build_destination(request), service=service)

@@ -8,7 +8,7 @@ from typing import Any
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import current_actor, may_see
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import Silence, SilenceList
 from cloudless.core.monitoring.cluster_problem import ClusterProblem
 from cloudless.core.monitoring.notifications.messages import format_time
@@ -17,7 +17,6 @@ from cloudless.core.monitoring.problem_groups.host_maintenance import MAINTENANC
 from cloudless.core.monitoring.problem_groups.silences import add_silence, build_silence, check_silence, read_silences
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import notification_pb2 as pb
 
@@ -36,7 +35,6 @@ class SilenceHandlers:
         check_silence(request.duration_s, request.reason)
 
         def decide(view: View) -> WriteDecision:
-            require_level(view, "silences", feature_gates.SILENCES)
             now_ms = self._access.clock.wall_ms()
             until_ms = now_ms + request.duration_s * 1000
             silence = self._build_silence(view, request.problem_id)

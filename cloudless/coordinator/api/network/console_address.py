@@ -12,7 +12,7 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import OwnCertificate, PublishedConsole, RouteTls
 from cloudless.core.network.certificates.certificate_operations import require_current
 from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
@@ -96,7 +96,7 @@ class ConsoleAddressHandlers:
     ) -> WriteDecision:
         existing = find_published_console(view)
         record = self._build_record(request, existing)
-        require_encryption(view, "published consoles", feature_gates.PUBLISHED_CONSOLE)
+        require_encryption(view, "published consoles")
         check_revision(revision_of(view, keys.PUBLISHED_CONSOLE), request.options, _SUBJECT)
         if request.if_private and existing is not None:
             raise Conflict(f"the console is already published at {existing.host}", hint="review its current address")

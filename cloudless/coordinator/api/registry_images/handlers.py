@@ -28,7 +28,7 @@ from cloudless.core.monitoring.notifications.destinations import get_destination
 from cloudless.core.orchestration import SpecChange, count_planned
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_images.deployed_images import ROLLED_BACK_NOTE, DeployedImage, was_rolled_back
-from cloudless.core.registry_images.updates import get_tag_users, plan_tag_update, require_pinning
+from cloudless.core.registry_images.updates import get_tag_users, plan_tag_update
 from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.image_name import find_image_name_error, normalize_image
@@ -139,7 +139,6 @@ class ImageUpdateHandlers:
         return WriteDecision(change, {"generations": generations, **release})
 
     def _decide_notices(self, request: pb.SetImageNoticesRequest, view: View) -> WriteDecision:
-        require_pinning(view)
         destination = get_destination(view, request.name)
         if destination.heartbeat:
             raise Conflict(f"the destination {destination.name} receives only heartbeats; choose another destination")

@@ -11,12 +11,10 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.agents.registry_logins import build_login_message
 from cloudless.coordinator.agents.secrets import DecryptSecret
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.image_layout import ImageLayout
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.tasks.registry_digests import build_reference
 from cloudless.errors import CloudlessError
 from cloudless.rpc import codec
@@ -28,15 +26,11 @@ REGISTRY_TIMEOUT_S = 20.0
 
 
 def can_find_images(node: Node) -> bool:
-    return (
-        node.reachable
-        and node.info is not None
-        and field_feature_of(feature_gates.REGISTRY_DIGESTS) in node.info.capabilities
-    )
+    return node.reachable and node.info is not None
 
 
 class NodeImages:
-    """Each method returns None if the node does not respond or its agent is too old."""
+    """Each method returns None if the node does not respond."""
 
     def __init__(self, dialer: Dialer, decrypt_secret: DecryptSecret) -> None:
         self._dialer = dialer

@@ -12,7 +12,6 @@ from cloudless.core.model import ImagePullPolicy, WorkloadRecord
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.lookups import ON_START
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
-from cloudless.core.registry_images.selection import follows_tag, is_in_project
 from cloudless.core.state import View
 from cloudless.core.state.releases import is_compose_service
 from cloudless.core.tasks.registry_digests import DIGEST, Digests, read_digests, with_digests
@@ -28,20 +27,13 @@ _LOADED_IMAGE_WARNING = (
 async def resolve_for_apply(
     resolver: ImageResolver | None, view: View, manifests: Manifests, request: ApplyWorkloadRequest, context: Any
 ) -> tuple[Manifests, list[list[str]]]:
-    """Return the manifests with the digests of their new tags, and any warnings in the order of the manifests.
-
-    An older CLI does not call ResolveImages. Its `compose pull` applies one-off workloads with the policy ALWAYS, so
-    that pull is recorded here.
-    """
+    """Return the manifests with the digests of their new tags, and any warnings in the order of the manifests."""
     if request.HasField("images"):
         digests = dict(request.images.digests)
         if not all(map(DIGEST.fullmatch, digests.values())):
             raise InvalidSpec([FieldViolation("images.digests", "must contain only digests such as sha256:…")])
         return tuple(replace(manifest, spec=with_digests(manifest.spec, digests)) for manifest in manifests), []
     if request.dry_run or resolver is None or not any(read_digests(manifest.spec) for manifest in manifests):
-        return manifests, []
-    if all(is_in_project(manifest) and follows_tag(manifest) for manifest in manifests):
-        await resolver.pull_in_background(manifests)
         return manifests, []
     is_up = request.HasField("compose")
     is_stop = not is_up and all(STOPPED_ANNOTATION in manifest.annotations for manifest in manifests)

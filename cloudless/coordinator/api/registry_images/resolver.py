@@ -12,8 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from loguru import logger
-
 from cloudless.coordinator.api.registry_images.node_images import NodeImages
 from cloudless.coordinator.api.registry_images.pull_recorder import PullRecorder
 from cloudless.coordinator.api.state_access import StateAccess, deadline_s
@@ -30,18 +28,15 @@ from cloudless.core.registry_images.lookups import (
     list_volume_nodes,
     plan_lookups,
 )
-from cloudless.core.registry_images.selection import AnyWorkload, is_in_project, pins_images, select_digests
+from cloudless.core.registry_images.selection import AnyWorkload, is_in_project, select_digests
 from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.registry_digests import Digests, build_reference, read_digests, with_digests
-from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_pb2 import FindImageResponse
 
 CONCURRENT_LOOKUPS = 8
 IMPLICIT_TIMEOUT_S = 3.0
 """How long a lookup may delay a write. A client's second attempt allows 4 seconds."""
 
-BACKGROUND_TIMEOUT_S = 60.0
-_background_pulls: set[asyncio.Task[None]] = set()
 
 W = TypeVar("W", WorkloadManifest, WorkloadRecord)
 
@@ -93,19 +88,6 @@ class ImageResolver:
         await self.record(resolutions, context, retries=retries)
         return resolutions
 
-    async def pull_in_background(self, workloads: Sequence[AnyWorkload]) -> None:
-        """Record the pull of an older CLI. A slow lookup continues while that CLI waits for its pull tasks."""
-
-        async def pull() -> None:
-            try:
-                await self.record(await self.resolve(workloads, "always", BACKGROUND_TIMEOUT_S), None)
-            except CloudlessError as error:
-                logger.warning("cannot record the digests of a pull: {}", error)
-
-        _background_pulls.add(task := asyncio.create_task(pull()))
-        task.add_done_callback(_background_pulls.discard)
-        await asyncio.wait([task], timeout=IMPLICIT_TIMEOUT_S)
-
     async def record(self, resolutions: Sequence[Resolution], context: Any, *, retries: bool = True) -> None:
         """Store the digests as the pulls of their Compose projects. See `record_pulls` for `retries`."""
         pulled = _list_pulled(resolutions)
@@ -137,8 +119,7 @@ class ImageResolver:
         return {normalize_image(spec.image): _select_newest(newer).digest} if newer else {}
 
     def _plan(self, workloads: Iterable[AnyWorkload], pull: str) -> list[Lookup]:
-        view = self._access.view
-        return plan_lookups(view, workloads, pull, self._access.clock.wall_ms()) if pins_images(view) else []
+        return plan_lookups(self._access.view, workloads, pull, self._access.clock.wall_ms())
 
     async def _run(self, lookups: Sequence[Lookup], timeout_s: float, *, may_pull: bool = True) -> list[Resolution]:
         slots = asyncio.Semaphore(CONCURRENT_LOOKUPS)
@@ -179,7 +160,7 @@ class ImageResolver:
                 error = error or found.error
         if error and (lookup.pulls or sum(found is not None for found in local) == len(nodes)):
             return Resolution(lookup, error=error)
-        return _build_unresolved(view, lookup, error or "no eligible node with a current agent has responded")
+        return _build_unresolved(view, lookup, error or "no eligible node has responded")
 
     async def _search_nodes(
         self, view: View, lookup: Lookup, nodes: Sequence[Node], may_verify: bool

@@ -11,12 +11,9 @@ from typing import Generic, TypeVar
 
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.core import feature_gates
-from cloudless.core.network.requests.omissions import NON_PROXY_UNREACHABLE, TOO_OLD, UNREACHABLE
+from cloudless.core.network.requests.omissions import NON_PROXY_UNREACHABLE, UNREACHABLE
 from cloudless.core.network.settings import is_proxy_node, network_of
 from cloudless.core.state import Node, View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached, level_of
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.agent_request_log_pb2 import ReadStoredRequestsResponse, SumPathTimesResponse
 from cloudless.rpc.v1.agent_request_log_pb2_grpc import AgentRequestLogServiceStub
@@ -40,10 +37,6 @@ class AgentQuery(Generic[Response]):
         self._call: Callable[[str, AgentRequestLogServiceStub], Awaitable[Response]] = call
 
     async def run(self) -> None:
-        if not has_reached(feature_level_of(self._view), feature_gates.REQUEST_LOG):
-            message = "requests are logged once the upgrade is finished; run `cloudless cluster upgrade --finish`"
-            self.omissions.append(RequestOmission(kind=TOO_OLD, message=message))
-            return
         nodes = [node for node in self._view.nodes.values() if node.info is not None]
         nodes.sort(key=lambda node: (not self._is_proxy(node), node.id))
         for node in nodes[NODES_MAX:]:
@@ -52,10 +45,7 @@ class AgentQuery(Generic[Response]):
         self.omissions.sort(key=lambda omission: (omission.node_id, omission.first_ms))
 
     async def _query(self, node: Node) -> None:
-        if node.info is not None and not has_reached(level_of(node.info.version), feature_gates.REQUEST_LOG):
-            if self._is_proxy(node):
-                self._omit(node, TOO_OLD, f"its agent runs version {node.info.version}, which has no request log")
-        elif not node.reachable:
+        if not node.reachable:
             self._omit(node, UNREACHABLE, "the node is offline")
         else:
             await self._call_agent(node)

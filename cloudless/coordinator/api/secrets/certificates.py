@@ -19,7 +19,7 @@ from cloudless.coordinator.api.state_access import (
 )
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import CertificateChain, OwnCertificate
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.network.certificates import certificate_operations
@@ -64,7 +64,7 @@ class CertificateHandlers:
         store_key = keys.own_certificate(namespace, name)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "custom certificates", feature_gates.SERVICE_NETWORK)
+            require_encryption(view, "custom certificates")
             certificate_operations.require_current(certificate.chain, self._access.clock.wall_ms())
             check_revision(revision_of(view, store_key), request.options, f"certificate {name}")
             if request.create_only and revision_of(view, store_key):

@@ -14,8 +14,7 @@ from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest.redaction.credential_redaction import redact_file
 from cloudless.core.redaction import REDACTED
-from cloudless.core.secrets import LIMITS, StoredSecret, list_secrets, map_users
-from cloudless.core.state.cluster_view import require_level
+from cloudless.core.secrets import StoredSecret, list_secrets, map_users
 from cloudless.errors import NotFound
 from cloudless.rpc.v1 import secret_pb2 as pb
 
@@ -30,7 +29,6 @@ class ConfigHandlers:
             Kind.CONFIG,
             lambda value, namespace, name, number: (value, ""),
             lambda record, version: version.sealed,
-            lambda view: require_level(view, "configuration files", LIMITS[Kind.CONFIG].level),
         )
 
     async def SetConfig(self, request: pb.SetConfigRequest, context: Any) -> pb.SetConfigResponse:

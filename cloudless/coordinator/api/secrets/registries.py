@@ -12,7 +12,7 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
 from cloudless.coordinator.identity.caller import current_actor, require_allowed
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.model import RegistryLogin, Role, SecretVersion
 from cloudless.core.name_patterns import NAME_PATTERN
@@ -52,7 +52,7 @@ class RegistryLoginHandlers:
         register_secret(request.password)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "registry credentials", feature_gates.REGISTRY_LOGINS)
+            require_encryption(view, "registry credentials")
             existing = find_login(view, namespace, registry)
             check_revision(
                 existing.mod_revision if existing else 0, request.options, f"the credential entry for {registry}"

@@ -15,7 +15,6 @@ from typing import Any
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision
 from cloudless.coordinator.api.workload_admission import authorize_change, build_write
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.core import feature_gates
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.model import ConfigRecord, SecretRecord, SecretVersion
@@ -37,9 +36,6 @@ from cloudless.core.secrets import (
 )
 from cloudless.core.secrets.page_configs import check_page_config
 from cloudless.core.state import View, Workload
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.state.releases import stores_releases
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -77,7 +73,7 @@ class VersionedValues:
     """Store and roll out the versions of either secrets or configuration files, depending on `kind`.
 
     `encrypt(value, namespace, name, number)` returns the bytes to store and the name of the key. `decrypt` returns the
-    original value. `check_prerequisites` raises Conflict if the cluster cannot store values of this kind yet.
+    original value. `check_prerequisites` raises Conflict if the cluster cannot store values of this kind.
     """
 
     def __init__(
@@ -86,7 +82,7 @@ class VersionedValues:
         kind: Kind,
         encrypt: Callable[[bytes, str, str, int], tuple[bytes, str]],
         decrypt: Callable[[SecretRecord, SecretVersion], bytes],
-        check_prerequisites: Callable[[View], None],
+        check_prerequisites: Callable[[View], None] = lambda view: None,
     ) -> None:
         self._access = access
         self._kind = kind
@@ -123,9 +119,8 @@ class VersionedValues:
             if request.if_absent and self._find(view, ref) is not None:
                 subject = f"{self._kind_name} {name}"
                 raise Conflict(f"cannot create {subject}, because it already exists in namespace {namespace}")
-            from_compose = isinstance(request, SetSecretRequest) and request.from_compose and stores_releases(view)
-            pending = request.pending and has_reached(feature_level_of(view), feature_gates.PENDING_UPLOADS)
-            return self.decide_set(view, ref, value, options, from_compose=from_compose, pending=pending)
+            from_compose = isinstance(request, SetSecretRequest) and request.from_compose
+            return self.decide_set(view, ref, value, options, from_compose=from_compose, pending=request.pending)
 
         written = await self._access.write(options, content, decide, context)
         changed = [] if request.no_rollout else await self._roll_out(ref, context)

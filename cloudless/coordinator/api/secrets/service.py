@@ -14,7 +14,7 @@ from cloudless.coordinator.api.state_access import StateAccess, serialize_reques
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version
 from cloudless.core.keys import Kind
-from cloudless.core.secrets import LIMITS, StoredSecret, encryption_label, list_secrets, map_users
+from cloudless.core.secrets import StoredSecret, encryption_label, list_secrets, map_users
 from cloudless.observability.secret_filter import register_secret
 from cloudless.rpc.v1 import secret_pb2 as pb
 
@@ -29,7 +29,7 @@ class SecretHandlers:
             Kind.SECRET,
             self._encrypt,
             lambda record, version: decrypt_secret_version(issuer, record, version),
-            lambda view: require_encryption(view, "secrets", LIMITS[Kind.SECRET].level),
+            lambda view: require_encryption(view, "secrets"),
         )
         self._issuer = issuer
 

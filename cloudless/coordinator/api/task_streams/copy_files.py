@@ -49,7 +49,7 @@ class CopyHandlers:
             raise InvalidSpec([FieldViolation("start.path", reason)])
         await self._access.replica.linearize(timeout_s=deadline_s(context))
         action = f"copy files {direction}"
-        task = get_authorized_task(self._access.view, first.start.task_id, action, as_any_user=True)
+        task = get_authorized_task(self._access.view, first.start.task_id, action)
         require_container(task, action, hint="use `exec` with `cat` or `tar` instead")
         message = f"copied files {direction} {path[:PATH_SHOWN_MAX]!r} in a task on node {task.desired.node_id}"
         with self._limit.count_stream():

@@ -64,7 +64,7 @@ class ExecHandlers:
         if problems := [*_find_problems(start), *_find_user_problems(start.user, as_user)]:
             raise InvalidSpec(problems)
         await self._access.replica.linearize(timeout_s=deadline_s(context))
-        task = get_authorized_task(self._access.view, start.task_id, "run a command in", as_any_user=as_user)
+        task = get_authorized_task(self._access.view, start.task_id, "run a command in")
         if as_user:
             require_container(task, "select a user for a command in", hint="omit --user to run as the task's user")
         program = start.command[0].rpartition("/")[2][:PROGRAM_SHOWN_MAX]

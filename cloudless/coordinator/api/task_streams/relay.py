@@ -56,10 +56,10 @@ class StreamLimit:
             self._count -= 1
 
 
-def get_authorized_task(view: View, task_id: str, action: str, *, as_any_user: bool = False) -> Task:
+def get_authorized_task(view: View, task_id: str, action: str) -> Task:
     """Return a running task in which the caller may run commands. `action` is worded to follow "cannot"."""
     task = find_task(view, task_id)
-    require_allowed(lambda caller: authorize_exec(view, caller, task, as_any_user=as_any_user))
+    require_allowed(lambda caller: authorize_exec(view, caller, task))
     if task.ended:
         raise Conflict(f"task {task_id} has terminated", hint="run `cloudless task list` to list the running tasks")
     if (failure := find_runtime_failure(view, task)) is not None:

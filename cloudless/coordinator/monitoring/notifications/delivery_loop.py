@@ -14,7 +14,7 @@ from loguru import logger
 from cloudless.coordinator.identity.secret_encryption import decrypt_destination_url
 from cloudless.coordinator.monitoring.notifications.dependencies import NotifierDependencies
 from cloudless.coordinator.monitoring.notifications.image_check import DailyImageCheck
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.model import NotificationDestination, NotificationStatus, PreviewRecord
 from cloudless.core.monitoring.notifications.data_loss_events import queue_events
@@ -24,15 +24,12 @@ from cloudless.core.monitoring.notifications.destinations import (
     is_paused,
     status_of,
 )
-from cloudless.core.monitoring.notifications.impact import omit_impact
 from cloudless.core.monitoring.notifications.messages import Message, describe_origin, format_report
 from cloudless.core.monitoring.notifications.planner import NotificationPlanner
 from cloudless.core.monitoring.notifications.sender import SenderSelection
 from cloudless.core.monitoring.notifications.status_merge import merge_status
 from cloudless.core.monitoring.problems.notification_problems import NOTIFICATION_FAILING
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import CloudlessError
 
 PERIOD_S = 5.0
@@ -95,17 +92,14 @@ class DeliveryLoop:
         self._planner.update(self._status, problems, now_s)
         if is_sender and now_s >= self._next_attempt_s:
             report, delivered = self._planner.plan(self._clock.wall_ms(), is_leader=is_leader)
-            if len(self._dependencies.observe().voters) == 1:  # Release 0.11 sent this warning for every single server.
+            # A stored status may list this warning for a single server, which needs no all-clear.
+            if len(self._dependencies.observe().voters) == 1:
                 report = replace(report, resolved=tuple(p for p in report.resolved if p.key != "few-voters/"))
-            if not has_reached(feature_level_of(self._view), feature_gates.INCIDENT_SITES):
-                delivered = replace(delivered, problems=tuple(replace(p, sites=()) for p in delivered.problems))
-            if not has_reached(feature_level_of(self._view), feature_gates.INCIDENT_IMPACT):
-                delivered = replace(delivered, problems=tuple(map(omit_impact, delivered.problems)))
             if report.is_empty:
                 self._status = delivered
             else:
                 await self._deliver(format_report(report, describe_origin(self._view, own_id)), delivered)
-        elif is_leader and has_reached(feature_level_of(self._view), feature_gates.INCIDENT_IMPACT):
+        elif is_leader:
             self._status = self._planner.record_impact(self._clock.wall_ms())
 
     async def _send_image_summary(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cloudless.core.backups.restores.backup_selection import (
     Backup,
@@ -19,7 +19,6 @@ from cloudless.core.backups.restores.disk_space import UNMEASURED
 from cloudless.core.backups.restores.major_versions import check_major, find_origin_id
 from cloudless.core.backups.restores.point_in_time import (
     RestorePoint,
-    exclude_microseconds,
     extend_with_log,
     select_point,
 )
@@ -124,7 +123,7 @@ def _select_point(view: View, options: RestoreOptions, now_ms: int) -> RestorePo
         return RestorePoint(backup, backup.source)
     if options.at_ms:
         point = select_point(view, namespace, name, options.at_ms, now_ms)
-        return point._replace(source=exclude_microseconds(view, point.source, options.at_ms, options.excluded_us))
+        return point._replace(source=_exclude_microseconds(point.source, options.at_ms, options.excluded_us))
     backup, warnings = select_newest(view, namespace, name)
     volume = find_source_volume(view, backup.repository)
     # The end of the log would only reproduce data that is still available, including the user's mistake.
@@ -134,6 +133,13 @@ def _select_point(view: View, options: RestoreOptions, now_ms: int) -> RestorePo
 
 def _is_default(options: RestoreOptions) -> bool:
     return not options.backup_id and not options.at_ms
+
+
+def _exclude_microseconds(source: RestoreSource, at_ms: int, excluded_us: int) -> RestoreSource:
+    """End a replay within the millisecond `at_ms`."""
+    if excluded_us and source.wal_stream_id and source.captured_at_ms == at_ms:
+        return replace(source, excluded_us=excluded_us)
+    return source
 
 
 def _is_same_data(first: RestoreSource, second: RestoreSource) -> bool:

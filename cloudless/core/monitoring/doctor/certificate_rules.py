@@ -1,4 +1,4 @@
-"""Diagnostic rules for the TLS certificates of routes, which coordinators before 0.12 do not list as problems."""
+"""Diagnostic rules for the TLS certificates of routes, for when the list of problems is incomplete."""
 
 from __future__ import annotations
 

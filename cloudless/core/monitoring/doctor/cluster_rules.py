@@ -174,8 +174,6 @@ def check_state(cluster: ClusterFacts) -> Iterator[Finding]:
         if coordinator.set_aside:
             failures = tuple(f"{subject}: {message}" for subject, message in coordinator.set_aside)
             yield create_finding("set-aside", coordinator.id, *failures[:EVIDENCE_MAX], count=len(failures))
-    if older := max((coordinator.older_defaults for coordinator in cluster.answering), default=0):
-        yield create_finding("older-defaults", "", count=older)
     quarantine = dict(entry for coordinator in cluster.answering for entry in coordinator.quarantine)
     if quarantine:
         evidence = tuple(f"{key}: {reason}" for key, reason in sorted(quarantine.items()))

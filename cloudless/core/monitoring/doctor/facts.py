@@ -132,7 +132,6 @@ class CoordinatorFacts:
     set_aside: tuple[tuple[str, str], ...] = ()
     self_restarts: int = 0
     self_restart_reason: str = ""
-    older_defaults: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

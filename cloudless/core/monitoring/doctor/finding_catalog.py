@@ -179,10 +179,6 @@ _STATE = (
         "correct or delete the listed workloads. Then report the error and attach the archive that `cloudless "
         "cluster debug` creates",
         "The skipped objects stay unchanged and are retried periodically. All other objects are processed normally."),
-    FindingTemplate("older-defaults", _N, "{count} workload(s) use the defaults of an older version",
-        "run `cloudless workload plan -f FILE` to see the difference; to switch to the new defaults, apply the "
-        "manifest with `--new-defaults`",
-        "This is harmless and expected, because an upgrade never changes existing workloads."),
     FindingTemplate("tasks-unwell", _W, "workload {subject} is waiting, degraded, failing or cannot be scheduled",
         "run `cloudless workload explain NAME` to see the reason and the latest output of the tasks"),
     FindingTemplate("volumes-unprotected", _W, "volumes without a backup outside their node: {count} of {total}",
@@ -243,11 +239,6 @@ _STATE = (
         "resolve the cause, which is shown in the agent log and by `cloudless node describe NODE_ID`. Alternatively, "
         "remove `resources.limits.memory` from the manifest",
         "A process task with a memory limit is scheduled on another node or remains pending."),
-    FindingTemplate("defaults-left-out", _W,
-        "{count} agent(s) are too old to apply the current default values of these manifest fields: {paths}",
-        "upgrade these agents",
-        "Agents before 0.12 do not check the routed ports of a new release completely. With agents before 0.2, new "
-        "process tasks without `runAsUser` run as the agent's user, which is often root."),
     FindingTemplate("agents-ahead", _W, "{count} agent(s) run a newer version than a coordinator",
         "upgrade the coordinators in the order that `cloudless cluster upgrade --check` prints, or downgrade the "
         "agents",
@@ -443,9 +434,9 @@ _NETWORK = (
         "TLS. Traffic to coordinators and agents is always encrypted. The doctor does not detect IPsec, and does not "
         "check nodes that advertise a host name."),
     FindingTemplate("ports-left-open", _N,
-        "some ports are open to everyone because their workloads use older defaults ({count} in total)",
-        "apply the manifests of these workloads with `--new-defaults`. Tasks that start afterwards can also resolve "
-        "service names",
+        "some ports are open to everyone because their workloads were stored without private ports ({count} in total)",
+        "add `publish` or `ingress` for the ports that outside clients need, and apply the manifests of these "
+        "workloads again. Tasks that start afterwards can also resolve service names",
         "Upgrading cloudless does not close ports that were open before the upgrade."),
     FindingTemplate("ports-fixed", _N,
         "fixed host ports are open to everyone on the nodes that run their tasks ({count} in total)",

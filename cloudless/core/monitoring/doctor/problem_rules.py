@@ -49,7 +49,7 @@ FALLBACK_FINDINGS = frozenset(
         "quota-forecast",
     }
 )
-"""The findings that the doctor derives itself only if a coordinator is older than 0.12 or has no current state."""
+"""The findings that the doctor derives itself only if the list of problems is incomplete, as without a quorum."""
 _FINDING_BY_KIND = {
     "address-changed": "address-changed",
     "node-offline": "nodes-offline",

@@ -8,8 +8,6 @@ from datetime import date, timedelta
 from cloudless.core.versions import has_reached, level_of, parse_version
 
 RELEASE_DATES = {
-    "0.12": date(2026, 12, 31),
-    "0.13": date(2027, 1, 3),
     "0.14": date(2027, 1, 5),
     "0.15": date(2027, 1, 5),
 }

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import feature_gates
 from cloudless.core.monitoring.doctor.facts import ClusterFacts
 from cloudless.core.monitoring.doctor.finding import Finding
 from cloudless.core.monitoring.doctor.finding_catalog import create_finding
-from cloudless.core.versions import has_reached
 
 
 def check_volume_copies(cluster: ClusterFacts) -> Iterator[Finding]:
-    if not has_reached(cluster.feature_level, feature_gates.VOLUME_BACKUPS):
-        return  # Volume backups are not available yet.
     evidence = [
         f"{volume.name} on node {volume.node_id} has "
         + ("its newest backup on the same node" if volume.has_backup else "no backup")

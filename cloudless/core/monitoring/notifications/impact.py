@@ -116,7 +116,3 @@ def _belongs_to(outage: _Outage, group: ProblemGroup) -> bool:
     if group.root.kind == FAILED_OVER:
         return outage.namespace == group.root.namespace and any(map(is_node_outage, sorted(outage.causes)))
     return not outage.causes.isdisjoint(map(key_of, group.problems))
-
-
-def omit_impact(incident: NotifiedProblem) -> NotifiedProblem:
-    return replace(incident, down_ms=0, down_since_ms=0, failed_over=False)

@@ -32,7 +32,7 @@ def key_of(problem: ClusterProblem) -> str:
 
 
 def normalize_key(key: str) -> str:
-    """Return the fault key for a problem ID, or for a key that an earlier release has stored."""
+    """Return the fault key for a problem ID, or for a stored key, which may be a problem ID."""
     kind, _, subject = key.partition("/")
     if kind == "workload-mixed-images":  # this warning can last, and must not delay the all-clear of an outage
         return key

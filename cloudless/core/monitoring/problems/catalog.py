@@ -74,8 +74,7 @@ _NODES = (
     ProblemKind("node-unreachable", WARNING,
         "The agent sends heartbeats, but coordinators cannot connect to its port to read logs or run commands.", True),
     ProblemKind("node-cannot-start-tasks", ERROR,
-        "The agent refuses to start tasks, and no node condition explains why. An older agent reports a full disk in "
-        "this way."),
+        "The agent refuses to start tasks, and no node condition explains why."),
     ProblemKind("nftables-fault", ERROR, "The node's nftables rules for service addresses do not work correctly."),
     ProblemKind("name-server-fault", ERROR, "Tasks on the node cannot resolve service names."),
     ProblemKind("proxy-fault", ERROR, "The node's proxy does not serve routes."),

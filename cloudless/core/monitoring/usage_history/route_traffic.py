@@ -85,7 +85,7 @@ def _list_steps(series: Mapping[SeriesKey, Sequence[float]], route: RouteKey, *,
 def _to_traffic(requests: float, errors: float, buckets: tuple[float, ...]) -> Traffic:
     if requests < 0 or errors < 0:
         return Traffic(is_partial=requests != ABSENT)
-    if min(buckets) < 0:  # an older agent has no buckets, and a subset would distort the percentiles
+    if min(buckets) < 0:  # a stored step may have no buckets, and a subset would distort the percentiles
         return Traffic(requests, errors, is_measured=True, is_partial=requests > 0)
     return Traffic(requests, errors, buckets if any(buckets) else _NO_RESPONSES, is_measured=True)
 

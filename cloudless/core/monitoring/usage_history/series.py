@@ -28,7 +28,7 @@ MEMORY = "memory_bytes"
 REQUESTS = "requests_per_minute"
 ERRORS = "errors_per_minute"
 BASIC_METRICS = (CPU, MEMORY, REQUESTS, ERRORS)
-"""The metrics that release 0.13 has. They are the last to be omitted from a full history."""
+"""The metrics that are the last to be omitted from a full history."""
 
 
 class SeriesKey(NamedTuple):

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import NodeInfo, RestartCondition, WorkloadMode, WorkloadRecord
 from cloudless.core.orchestration.condition_evictions import has_docker_data, has_unmanaged_data
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -22,10 +22,9 @@ from cloudless.core.orchestration.volumes.move_requests import find_colocated_vo
 from cloudless.core.scheduling import FreeCapacity, Placed, get_scheduler_settings, place
 from cloudless.core.scheduling.project_services import ProjectServices
 from cloudless.core.scheduling.settings import DEFAULT_BALANCE
-from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.sandbox import Sandbox
 from cloudless.core.tasks.task_template import build_task_spec
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import belongs_to_workload, list_stored_volumes
 from cloudless.errors import Conflict
 
@@ -54,8 +53,6 @@ class BalanceReport:
 
 
 def plan_balance(view: View, now_ms: int) -> BalanceReport:
-    if not has_reached(feature_level_of(view), feature_gates.PROJECT_SPREADING):
-        return BalanceReport()
     run = _BalanceRun(view, now_ms)
     headroom = _map_headroom(run.view)
     limit = max(headroom.values(), default=0) / OVERLOAD_FACTOR

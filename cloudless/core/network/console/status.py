@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from cloudless.core import feature_gates
 from cloudless.core.model import NodeNetwork, PublishedConsole
 from cloudless.core.network.certificates.certificate_catalog import find_issued
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus, describe_certificate
@@ -14,7 +13,6 @@ from cloudless.core.network.certificates.tls_hosts import build_console_tls_host
 from cloudless.core.network.console.coordinator_hosts import list_candidates
 from cloudless.core.network.console.publication import find_published_console, list_console_nodes
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import field_feature_of
 
 START_TIMEOUT_MS = 180_000
 """A console that is not served this long after it was published is reported as a problem."""
@@ -95,10 +93,6 @@ def _list_servers(view: View, console: PublishedConsole, certificate: Certificat
 def _describe_server(node: Node, host: str, certificate: CertificateStatus) -> ServerStatus:
     if not node.reachable or node.info is None:
         return ServerStatus(node.id, host, problem="the node is offline", failed=True)
-    if field_feature_of(feature_gates.PUBLISHED_CONSOLE) not in node.info.capabilities:
-        return ServerStatus(
-            node.id, host, problem=f"its agent is older than {feature_gates.PUBLISHED_CONSOLE}; upgrade it", failed=True
-        )
     network = node.info.network or NodeNetwork()
     server = ServerStatus(node.id, host, network.https_port)
     if certificate.usable and network.console_host == certificate.host:

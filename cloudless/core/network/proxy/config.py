@@ -173,7 +173,7 @@ def _server(
         ],
         "named_routes": build_forwarders(routes, ports.names),
         "errors": {"routes": [_CLOSE_ON_SHUTDOWN, always(SET_REQUEST_ID), *build_error_routes()]},
-        **({"logs": build_server_logs(logging)} if logging else {}),
+        **({"logs": build_server_logs()} if logging else {}),
         **build_server_options(balancers),
     }
 

@@ -1,8 +1,8 @@
 """Configure the access log from which the agent counts and archives requests. `log_lines` interprets its fields.
 
 Caddy's own metrics cannot distinguish the routes of one host, and a reload resets them. Every line contains the status,
-the ID of the route and, except for static assets, a 32-bit hash of the path and query. A line with details also has the
-request's ID, times, method, task and masked path.
+the ID of the route, and the request's ID, times, method and task. It also has a 32-bit hash of the path and query,
+except for static assets, and the masked path unless the route has turned its log off.
 
 Most fields are logged early. Caddy skips the others if the connection breaks during the response.
 """
@@ -28,12 +28,12 @@ _ROTATION_INTERVAL_NS = 24 * 3600 * 10**9
 _ASSET_EXTENSIONS = "css js mjs map png jpg jpeg gif svg webp avif ico woff woff2 ttf otf mp4 webm txt".split()
 _IS_ASSET = {"path_regexp": {"pattern": rf"\.(?:{'|'.join(_ASSET_EXTENSIONS)})$"}}
 _OMITTED_FIELDS = ("request", "user_id", "size", "resp_headers")
-_DETAIL_FIELDS = "bytes_read duration uuid task latency events stream cause held_from held_until".split()
-"""The details that Caddy or a shared handler adds to every line, even if the plan does not ask for them."""
-_DETAIL_FILTERS = {
+_FILTERS = {
     "path": PATH_FILTER,
     "method": {"filter": "regexp", "regexp": "^(.{20}).+", "value": "$1"},
     "events": {"filter": "regexp", "regexp": "^(?:text/(event)-stream)?.*", "value": "$1"},
+    **{name: {"filter": "delete"} for name in _OMITTED_FIELDS},
+    "page": {"filter": "hash"},
 }
 
 
@@ -62,9 +62,7 @@ placeholders."""
 
 def log_request(logging: RequestLogging | None) -> list[Json]:
     """Return the Caddy routes that add the fields which do not depend on the route."""
-    if logging is None:
-        return []
-    return [_LOG_PAGE, _LOG_ARRIVAL] if logging.has_details else [_LOG_PAGE]
+    return [] if logging is None else [_LOG_PAGE, _LOG_ARRIVAL]
 
 
 def log_route(served: ServedRoute, logging: RequestLogging | None) -> list[Json]:
@@ -72,9 +70,9 @@ def log_route(served: ServedRoute, logging: RequestLogging | None) -> list[Json]
     if logging is None:
         return []
     handlers = [_log_early("route", get_route_id(served))]
-    if logging.has_details and served.route.request_log is not RequestLogMode.OFF:
+    if served.route.request_log is not RequestLogMode.OFF:
         handlers.append(_log_early("path", "{http.request.orig_uri.path}"))
-    if logging.has_details and served.route.request_log is RequestLogMode.ADDRESSES:
+    if served.route.request_log is RequestLogMode.ADDRESSES:
         handlers.append(_log_early("client", CLIENT_ADDRESS))
     return handlers
 
@@ -93,22 +91,18 @@ def log_cause(cause: Cause) -> Json:
     return _log_early("cause", cause.value)
 
 
-def build_server_logs(logging: RequestLogging) -> Json:
+def build_server_logs() -> Json:
     """Return the `logs` option of a Caddy server."""
-    return {"default_logger_name": _DETAILS_LOGGER} if logging.has_details else {}
+    return {"default_logger_name": _DETAILS_LOGGER}
 
 
 def build_logs(server_logs: Json | None) -> Json:
     """Return the entries of Caddy's `logging.logs` that a server with the option `server_logs` needs."""
-    if server_logs is None:
-        return {}
-    return {"requests": build_log_config(has_details=bool(server_logs))}
+    return {} if server_logs is None else {"requests": _build_log_config()}
 
 
-def build_log_config(*, has_details: bool) -> Json:
-    omitted = _OMITTED_FIELDS if has_details else (*_OMITTED_FIELDS, *_DETAIL_FIELDS)
-    filters = {name: {"filter": "delete"} for name in omitted} | {"page": {"filter": "hash"}}
-    times = {"time_key": "ts" if has_details else "", "time_format": "unix_nano", "duration_format": "nano"}
+def _build_log_config() -> Json:
+    times = {"time_key": "ts", "time_format": "unix_nano", "duration_format": "nano"}
     return {
         "include": [ACCESS_LOGGER],
         "writer": {
@@ -122,7 +116,7 @@ def build_log_config(*, has_details: bool) -> Json:
         "encoder": {
             "format": "filter",
             "wrap": {"format": "json", "message_key": "", "level_key": "", "name_key": "", **times},
-            "fields": _DETAIL_FILTERS | filters if has_details else filters,
+            "fields": _FILTERS,
         },
     }
 

@@ -61,9 +61,7 @@ class LoadBalancers:
 
 @dataclass(frozen=True, slots=True)
 class RequestLogging:
-    """The proxy writes the request log if its plan contains this item. Without details, a line only serves to count."""
-
-    has_details: bool = False
+    """The proxy writes the request log if its plan contains this item."""
 
 
 Item = ServedRoute | ProxyCertificate | ProxyConsole | LoadBalancers | RequestLogging

@@ -2,7 +2,6 @@
 
 UNREACHABLE = "unreachable"
 NON_PROXY_UNREACHABLE = "non-proxy-unreachable"
-TOO_OLD = "too-old"
 NODE_LOG_OFF = "node-log-off"
 ROUTE_LOG_OFF = "route-log-off"
 GAP = "gap"

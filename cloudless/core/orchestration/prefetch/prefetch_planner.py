@@ -12,7 +12,6 @@ without a prefetch in these cases:
   failed is kept while it restarts, because its replacement could not start.
 - The node has the image, because the old task uses it and the pull policy is not ALWAYS.
 - The node is unsuitable for the new template, for example because a node selector requires another architecture.
-- The feature level or the node's agent is older than `IMAGE_PREFETCH`.
 
 A node that is cordoned, draining, tainted or out of disk space does not get the replacement. It still fetches the
 image to verify that the image is available. If that fetch fails because the disk is full, the task is stopped.
@@ -26,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import (
     ExecutorKind,
     ImagePullPolicy,
@@ -49,10 +48,9 @@ from cloudless.core.orchestration.task_transactions import DecisionStamp, Templa
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.scheduling import find_static_obstacle
-from cloudless.core.state.cluster_view import Node, Task, View, feature_level_of
-from cloudless.core.tasks.node_features import START, field_feature_of
+from cloudless.core.state.cluster_view import Node, Task, View
+from cloudless.core.tasks.node_features import START
 from cloudless.core.tasks.registry_digests import build_reference, get_pull_policy
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.downloads import find_task_download_wait
 from cloudless.core.waits import NO_WAIT, Wait
 
@@ -114,9 +112,7 @@ class PrefetchPlanner:
         previous = self._find_previous_task(slot)
         if previous is not None and previous.desired.next_node_id:
             return previous.desired.next_node_id
-        if template.spec.executor is not ExecutorKind.DOCKER or not has_reached(
-            feature_level_of(self.view), feature_gates.IMAGE_PREFETCH
-        ):
+        if template.spec.executor is not ExecutorKind.DOCKER:
             return ""
         if previous is None or previous.wanted or previous.desired.task_generation == template.generation:
             return ""
@@ -135,11 +131,7 @@ class PrefetchPlanner:
         return self._previous_tasks.get(slot)
 
     def _is_needed(self, occupant: Occupant) -> bool:
-        if not (
-            occupant.outdated
-            and is_worth_keeping(occupant)
-            and has_reached(feature_level_of(self.view), feature_gates.IMAGE_PREFETCH)
-        ):
+        if not (occupant.outdated and is_worth_keeping(occupant)):
             return False
         template, node = self.get_template(occupant.target), self.view.nodes[occupant.task.desired.node_id]
         spec = template.spec
@@ -147,7 +139,7 @@ class PrefetchPlanner:
             return False
         if get_pull_policy(spec) is not ImagePullPolicy.ALWAYS and _has_same_image(occupant.task, spec):
             return False
-        if node.info is None or field_feature_of(feature_gates.IMAGE_PREFETCH) not in node.info.capabilities:
+        if node.info is None:
             return False
         request = replace(build_placement_request(self.record, template, ""), accepts_last_resort=True)
         return find_static_obstacle(request, _make_schedulable(node)) is None

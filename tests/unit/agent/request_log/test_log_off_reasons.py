@@ -24,7 +24,7 @@ async def test_the_reason_is_determined_after_the_first_attempt_to_serve(tmp_pat
     async def reconcile():
         if not starts:
             raise HostNotReady("the port is in use")
-        proxy._supervisor.loaded = (RequestLogging(has_details=True),) if is_enabled else ()
+        proxy._supervisor.loaded = (RequestLogging(),) if is_enabled else ()
         return ""
 
     proxy._plan, proxy._reconcile, proxy._close_exposed_upstreams = (serve(),), reconcile, AsyncMock()

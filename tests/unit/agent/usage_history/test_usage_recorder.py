@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.agent.usage_history.history_file import FILE_NAME, load_history
-from cloudless.agent.usage_history.recorder import UsageRecorder
+from cloudless.agent.usage_history.recorder import SAVE_MINUTES, UsageRecorder
 from cloudless.agent.usage_history.resource_sampler import ResourceSampler
 from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.core.model import ExecutorKind, Route
@@ -125,15 +125,13 @@ async def test_a_symlink_in_place_of_the_log_is_not_followed(agent, tmp_path):
     assert await agent.advance(REQUESTS) == [UNKNOWN]
 
 
-async def test_the_history_is_saved_only_after_the_upgrade_is_finished(agent, tmp_path):
-    agent.recorder.feature_level = "0.10"
-    for _ in range(6):
+async def test_the_history_is_saved_every_few_minutes(agent, tmp_path):
+    for _ in range(SAVE_MINUTES - 1):
         await agent.advance()
     assert not (tmp_path / FILE_NAME).exists()
-    agent.recorder.feature_level = "0.11"
     await agent.advance()
     saved, recorded = (history.series[NODE, "", CPU] for history in (load_history(tmp_path), agent.recorder.history))
-    assert (saved.last_minute, saved.hour, saved.day) == (6, recorded.hour, recorded.day)
+    assert (saved.last_minute, saved.hour, saved.day) == (SAVE_MINUTES - 1, recorded.hour, recorded.day)
 
 
 async def test_a_damaged_or_unwritable_file_does_not_stop_the_recorder(agent, tmp_path):
@@ -141,6 +139,5 @@ async def test_a_damaged_or_unwritable_file_does_not_stop_the_recorder(agent, tm
     await agent.recorder.load()
     (tmp_path / FILE_NAME).unlink()
     (tmp_path / FILE_NAME).mkdir()
-    agent.recorder.feature_level = "0.11"
     for _ in range(6):
         assert await agent.advance(MEMORY, owner=NODE) == [4096]

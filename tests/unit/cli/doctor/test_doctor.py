@@ -19,6 +19,9 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, maintenance_pb2, node_pb2, objects_pb2, volume_pb2
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
+from cloudless.rpc.v1.preview_pb2 import ListPreviewsResponse
+from cloudless.rpc.v1.slow_route_pb2 import DiagnoseSlowRoutesResponse
+from cloudless.rpc.v1.what_if_pb2 import PredictLossResponse
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.waiting import DEADLINE_S
 
@@ -42,6 +45,9 @@ class Cluster:
             fake.answer(rpc_catalog.LIST_EVENTS, event_pb2.ListEventsResponse())
             fake.answer(rpc_catalog.LIST_MEMBERS, cluster_pb2.ListMembersResponse())
             fake.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse())
+            fake.answer(rpc_catalog.LIST_PREVIEWS, ListPreviewsResponse())
+            fake.answer(rpc_catalog.DIAGNOSE_SLOW_ROUTES, DiagnoseSlowRoutesResponse())
+            fake.answer(rpc_catalog.PREDICT_LOSS, PredictLossResponse())
 
     def _now(self, id: str, _: object) -> maintenance_pb2.InspectCoordinatorResponse:
         said = maintenance_pb2.InspectCoordinatorResponse()
@@ -132,8 +138,8 @@ def test_an_unresponsive_coordinator_is_reported_with_a_fix_and_an_exit_code(clu
 def test_what_makes_the_status_degraded_is_a_finding_too(cluster: Cluster) -> None:
     for status in cluster.statuses.values():
         status.health, status.nodes_ready, status.nodes_total = "degraded", 1, 1
-        status.task_problems.append("tasks keep failing: default/web")
-        status.backup_problem = "the last 3 scheduled backups failed: access denied"
+        status.cluster_problems.add(kind="workload-degraded", severity="error", message="default/web keeps failing")
+        status.cluster_problems.add(kind="backup-failing", severity="error", message="backups fail: access denied")
     assert cluster.codes() == {"tasks-unwell", "backups-unwell"}
     shown = cluster.run("doctor").stdout
     assert "default/web" in shown
@@ -210,7 +216,7 @@ def test_nodes_that_cannot_limit_memory_are_named_with_the_reason(cluster: Clust
     assert short["evidence"] == ["pi-1: turned off"]
 
 
-def test_an_older_coordinator_without_inspection_is_no_stranger() -> None:
+def test_a_coordinator_that_only_returns_its_status_is_recognized() -> None:
     old = FakeCoordinator()
     old.answer(rpc_catalog.GET_STATUS, cluster_pb2.GetStatusResponse(header=ResponseHeader(coordinator_id="old")))
     try:
@@ -259,16 +265,16 @@ def test_hygiene_says_each_step_and_what_is_still_missing(cluster: Cluster) -> N
         coordinator_id="c1", steps=["compact (ordered)", "defragment (c2: 3 MiB)"]
     )
     cluster.fakes["c1"].answer(rpc_catalog.MAKE_ROOM, lambda _: answer)
-    done = cluster.run("hygiene", "run")
+    done = cluster.run("maintenance", "run")
     assert (done.exit_code, done.stdout) == (0, "compact (ordered)\ndefragment (c2: 3 MiB)\n")
     answer.short_of = "1.9 GiB in use: delete workloads"
-    short = cluster.run("hygiene", "run")
+    short = cluster.run("maintenance", "run")
     assert short.exit_code == 1
     assert "there is still not enough free space: 1.9 GiB in use" in short.stderr
 
 
 def test_hygiene_status_shows_every_members_file(cluster: Cluster) -> None:
-    result = cluster.run("hygiene", "status")
+    result = cluster.run("maintenance", "status")
     assert result.exit_code == 0, result.output
     assert [line.split()[0] for line in result.stdout.splitlines()] == ["COORDINATOR", *IDS]
     assert "15.0 MiB" in result.stdout
@@ -366,6 +372,7 @@ def test_offline_nodes_are_named(cluster: Cluster, ready: int) -> None:
     nodes = [node_pb2.Node(id="n1", phase="READY" if ready else "CORDONED"), node_pb2.Node(id="n2", phase="OFFLINE")]
     for id, fake in cluster.fakes.items():
         cluster.statuses[id].MergeFrom(cluster_pb2.GetStatusResponse(nodes_total=2, nodes_ready=ready))
+        cluster.statuses[id].cluster_problems.add(kind="node-offline", severity="error", message="node n2 is offline")
         fake.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=nodes))
     said = cluster.run("doctor").stdout
     assert "node n2 is offline" in said

@@ -30,9 +30,8 @@ def test_a_complete_list_replaces_the_fallback_rules(code):
     assert code not in codes(Facts(cluster=replace(PLANTED[code]().cluster, problems_complete=True)))
 
 
-def test_the_list_is_incomplete_with_an_older_or_isolated_coordinator():
+def test_the_list_is_incomplete_with_an_isolated_coordinator():
     assert is_list_complete([coordinator(1), silent(2)], [])
-    assert not is_list_complete([coordinator(1), coordinator(2, version="0.11.0")], [])
     assert not is_list_complete([coordinator(1), coordinator(2, health="unavailable")], [])
 
 

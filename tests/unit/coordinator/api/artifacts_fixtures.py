@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
 
+from cloudless import __version__
 from cloudless.adapters.grpc.channel import INSECURE
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.agent.api.artifacts import SERVICE, AgentArtifacts
@@ -18,15 +19,17 @@ from cloudless.coordinator.api.artifacts.artifacts import ArtifactHandlers
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
+from cloudless.core.versions import level_of
 from tests.harness.builders import build_node
 from tests.unit.coordinator.api.rollouts_fixtures import Serving
 from tests.unit.coordinator.leading import CLOCK, leading
 
 FULL_MB = 1 << 40
+CURRENT_LEVEL = level_of(__version__)
 
 
 @asynccontextmanager
-async def serving(root, level="0.3", **reserves_mb):
+async def serving(root, level=CURRENT_LEVEL, **reserves_mb):
     """Give a coordinator and agents by their names, each with what its disk keeps free."""
     async with leading() as cluster, AsyncExitStack() as stack:
 

@@ -2,9 +2,11 @@
 
 from contextlib import asynccontextmanager
 
+from cloudless import __version__
 from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
+from cloudless.core.versions import level_of
 from cloudless.rpc.v1 import notification_pb2 as pb
 from tests.notification_receivers import TOKEN
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context, serving
@@ -33,8 +35,8 @@ class Api:
 
 
 @asynccontextmanager
-async def serving_api(folder, level="0.9", **fields):
+async def serving_api(folder, **fields):
     async with serving(folder) as service:
         api = Api(service)
-        await api.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level, **fields))
+        await api.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__), **fields))
         yield api

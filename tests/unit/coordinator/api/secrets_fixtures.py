@@ -3,6 +3,7 @@
 import json
 from contextlib import asynccontextmanager
 
+from cloudless import __version__
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
@@ -10,6 +11,7 @@ from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, RolloutPhase, RolloutRecord, TaskDesired, TaskState
 from cloudless.core.secrets import find_secret
 from cloudless.core.tasks.task_template import build_task_spec
+from cloudless.core.versions import level_of
 from cloudless.rpc.v1 import secret_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -18,6 +20,7 @@ from tests.unit.coordinator.identity.serving import serving as serving_identity
 from tests.unit.coordinator.leading import report
 
 PASSWORD = b"tiger-in-the-tank"
+CURRENT_LEVEL = level_of(__version__)
 
 
 class Serving:
@@ -89,7 +92,7 @@ class Serving:
 
 
 @asynccontextmanager
-async def serving(folder, level="0.2"):
+async def serving(folder, level=CURRENT_LEVEL):
     async with serving_identity(folder) as service:
         made = Serving(service)
         await made.level(level)

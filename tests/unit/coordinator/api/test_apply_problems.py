@@ -5,10 +5,15 @@ import json
 import pytest
 from google.rpc.status_pb2 import Status
 
+from cloudless import __version__
 from cloudless.adapters.grpc.error_status import to_status
 from cloudless.cli.output.errors import show_error
 from cloudless.client.transport.errors import to_error
 from cloudless.coordinator.httpapi.problem_details import describe_error
+from cloudless.core.manifest import version_gates
+from cloudless.core.manifest.declarations import SPEC
+from cloudless.core.manifest.fields.declaration import Since, locate_fields
+from cloudless.core.versions import level_of
 from cloudless.errors import Conflict, Denied, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ErrorDetail
@@ -49,7 +54,7 @@ def list_locations(error):
 @pytest.mark.parametrize("send", [apply, plan])
 @virtually
 async def test_the_problems_of_all_workloads_are_returned_together_and_nothing_is_stored(send):
-    async with serving("0.6") as api:
+    async with serving(level_of(__version__)) as api:
         await apply(api, old=TAKEN)
         be(BOUND)
         with pytest.raises(InvalidSpec) as raised:
@@ -76,8 +81,10 @@ async def test_the_problems_of_all_workloads_are_returned_together_and_nothing_i
 
 
 @virtually
-async def test_a_field_above_the_feature_level_neither_hides_nor_invents_problems():
-    async with serving("0.2") as api:
+async def test_a_field_above_the_feature_level_neither_hides_nor_invents_problems(monkeypatch):
+    after = next(located for located in locate_fields(SPEC) if located.path == "after")
+    monkeypatch.setattr(version_gates, "_GATES", [(after, Since("99.0", affects_agents=False))])
+    async with serving(level_of(__version__)) as api:
         be(BOUND)
         with pytest.raises(InvalidSpec) as raised:
             await apply(api, web={"image": None, "command": ["run"], "after": ["db"], **MISSING_SECRET})
@@ -89,7 +96,7 @@ async def test_a_field_above_the_feature_level_neither_hides_nor_invents_problem
 )
 @virtually
 async def test_the_first_problem_determines_the_error_code(spec, error_class):
-    async with serving("0.6") as api:
+    async with serving(level_of(__version__)) as api:
         await apply(api, old=TAKEN)
         be(BOUND)
         for later, count in (({}, 1), ({"aliases": ["www"], "ports": PORTS[:1]}, 2)):
@@ -100,7 +107,7 @@ async def test_the_first_problem_determines_the_error_code(spec, error_class):
 
 @virtually
 async def test_an_invalid_field_is_reported_with_its_workload_if_the_name_is_valid():
-    async with serving("0.6") as api:
+    async with serving(level_of(__version__)) as api:
         with pytest.raises(InvalidSpec) as raised:
             await apply(api, web={"replicas": -1}, **{"Bad Name": {}})
         assert list_locations(raised.value) == [
@@ -157,9 +164,8 @@ def test_many_problems_fit_in_the_metadata_of_a_grpc_status():
 
 @pytest.mark.parametrize("spec", [{"ports": PORTS}, {"hostPid": True}])
 @virtually
-async def test_an_older_cli_shows_the_message_of_a_conflict_or_a_denial(spec):
-    """A CLI before 0.6 prints `problems` instead of the message, and without their workloads."""
-    async with serving("0.6") as api:
+async def test_a_conflict_or_a_denial_keeps_its_message_and_problems_over_grpc(spec):
+    async with serving(level_of(__version__)) as api:
         await apply(api, old=TAKEN)
         be(BOUND)
         with pytest.raises((Conflict, Denied)) as raised:

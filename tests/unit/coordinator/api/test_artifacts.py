@@ -52,7 +52,6 @@ async def test_one_node_is_enough_where_there_is_no_other(tmp_path):
     [
         ({"n1": FULL_MB, "n2": FULL_MB}, Unavailable, "not have enough disk space.*not have enough disk space"),
         ({}, Conflict, "no node is available to store"),
-        ({"level": "0.2", "n1": 0}, Conflict, "feature level 0.3"),
     ],
 )
 async def test_a_push_that_cannot_be_taken_says_why_and_leaves_no_record(tmp_path, site, cluster, error, words):

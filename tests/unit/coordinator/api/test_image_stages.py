@@ -17,11 +17,9 @@ from cloudless.client.operations.artifacts import image_push, image_upload
 from cloudless.client.operations.artifacts.image_export import ExportedImage, LocalImage, save_blob
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.coordinator.api.artifacts import image_stages
-from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import list_artifacts
 from cloudless.core.artifacts.docker_save_archive import SavedImage
 from cloudless.errors import NoSpace, TemporaryError, Unavailable
-from tests.harness.builders import build_node
 from tests.unit.coordinator.api.artifacts_fixtures import FULL_MB, serving
 
 BASE, PACKAGES, CODE = (os.urandom(size) + bytes(size) for size in (2 << 20, 1 << 20, 1000))
@@ -62,7 +60,7 @@ async def read_next_stage(store):
 
 @pytest.mark.extended
 async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(tmp_path, push):
-    async with serving(tmp_path, "0.12", n1=0, n2=0, n3=0, n4=0) as cluster:
+    async with serving(tmp_path, n1=0, n2=0, n3=0, n4=0) as cluster:
         pushed = await push(cluster, ["n2", "n3", "n4"])
         assert pushed.sent_bytes == pytest.approx(3 << 20, rel=0.01)
         assert (len(pushed.node_ids), [image.digest for image in await cluster.list()]) == (2, [pushed.digest])
@@ -80,7 +78,7 @@ async def test_layers_are_uploaded_once_and_reach_every_node_that_will_run_them(
 
 
 async def test_a_built_image_no_longer_expires_after_a_manual_push(tmp_path, push):
-    async with serving(tmp_path, "0.13", n1=0) as cluster:
+    async with serving(tmp_path, n1=0) as cluster:
         for built, expires in ((True, True), (False, False), (True, False)):
             await push(cluster, layers=[CODE], built=built)
             (image,) = list_artifacts(cluster.cluster.replica.machine)
@@ -88,7 +86,7 @@ async def test_a_built_image_no_longer_expires_after_a_manual_push(tmp_path, pus
 
 
 async def test_a_node_without_the_base_layer_gets_it_from_another_node(tmp_path, push):
-    async with serving(tmp_path, "0.12", n1=0, n2=0, n3=0) as cluster:
+    async with serving(tmp_path, n1=0, n2=0, n3=0) as cluster:
         await push(cluster, ["n1", "n2"], [BASE])
         assert (await push(cluster, ["n3"])).sent_bytes == pytest.approx(1 << 20, rel=0.01)
         assert await read_next_stage(cluster.stores["n3"]) == [BASE, PACKAGES]
@@ -97,7 +95,7 @@ async def test_a_node_without_the_base_layer_gets_it_from_another_node(tmp_path,
 @pytest.mark.extended
 @pytest.mark.parametrize("full", ["n1", "n2"])
 async def test_a_push_has_two_copies_although_a_node_is_full(tmp_path, push, full):
-    async with serving(tmp_path, "0.12", **{"n1": 0, "n2": 0, "n3": 0, full: FULL_MB}) as cluster:
+    async with serving(tmp_path, **{"n1": 0, "n2": 0, "n3": 0, full: FULL_MB}) as cluster:
         pushed = await push(cluster, ["n1", "n2"])
         assert (set(pushed.node_ids), pushed.warning) == (cluster.stores.keys() - {full}, "")
 
@@ -107,7 +105,7 @@ async def test_a_stalled_node_is_left_out(tmp_path, push, monkeypatch, queued_ch
     async def never_send(index):
         yield await asyncio.Event().wait()
 
-    async with serving(tmp_path, "0.12", n1=0, n2=0) as cluster:
+    async with serving(tmp_path, n1=0, n2=0) as cluster:
         monkeypatch.setattr(image_stages, "STALL_TIMEOUT_S", 0.01)
         monkeypatch.setattr(image_stages, "QUEUED_CHUNKS_MAX", queued_chunks)
         monkeypatch.setattr(image_stages, "to_chunks", never_send)
@@ -115,24 +113,10 @@ async def test_a_stalled_node_is_left_out(tmp_path, push, monkeypatch, queued_ch
         assert await cluster.stores["n2"].list_digests() == {pushed.digest}
 
 
-async def test_layers_stay_uncompressed_until_the_upgrade_is_finished(tmp_path, push):
-    async with serving(tmp_path, "0.11", n1=0) as cluster:
-        pushed = await push(cluster, ["n1"])
-        assert await cluster.stores["n1"].list_digests() == {pushed.digest}
-        assert cluster.stores["n1"].blob_path(hashlib.sha256(BASE).hexdigest()).read_bytes() == BASE
-
-
-async def test_zstd_layers_are_not_reused_after_an_old_agent_has_joined(tmp_path, push):
-    async with serving(tmp_path, "0.12", n1=0) as cluster:
-        await push(cluster, layers=[BASE])
-        await cluster.cluster.put(keys.node_info("old"), build_node("old", capabilities=()))
-        assert (await push(cluster, layers=[BASE, CODE])).sent_bytes > len(BASE)
-
-
 @pytest.mark.extended
 @pytest.mark.parametrize("offset", [0, 5, 100])
 async def test_a_layer_that_is_damaged_on_disk_is_fetched_again(tmp_path, push, offset):
-    async with serving(tmp_path, "0.12", n1=0) as cluster:
+    async with serving(tmp_path, n1=0) as cluster:
         pushed = await push(cluster)
         with max(tmp_path.glob("n1/artifacts/blobs/*"), key=lambda path: path.stat().st_size).open("r+b") as file:
             os.pwrite(file.fileno(), b"damaged", offset)
@@ -142,7 +126,7 @@ async def test_a_layer_that_is_damaged_on_disk_is_fetched_again(tmp_path, push, 
 
 @pytest.mark.parametrize("task_nodes", [(), ["n1"]])
 async def test_an_image_that_the_only_node_cannot_load_is_not_stored(tmp_path, push, task_nodes):
-    async with serving(tmp_path, "0.12", n1=0) as cluster:
+    async with serving(tmp_path, n1=0) as cluster:
         cluster.stores["n1"].check_load = AsyncMock(side_effect=NoSpace("loading the image needs 5Mi"))
         with pytest.raises(Unavailable, match="node n1: loading the image needs 5Mi"):
             await push(cluster, task_nodes, layers=[CODE])

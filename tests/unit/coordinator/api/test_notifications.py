@@ -117,12 +117,6 @@ async def test_deleting_a_failing_destination_clears_its_problem_even_if_the_sto
             await api.send_test()
 
 
-async def test_destinations_require_the_feature_level(tmp_path):
-    async with serving_api(tmp_path, "0.8") as api:
-        with pytest.raises(Conflict, match=r"feature level 0\.9"):
-            await api.set()
-
-
 async def test_a_paused_cluster_sends_no_test(tmp_path):
     async with serving_api(tmp_path, automation_paused=True) as api:
         with Webhook() as webhook:

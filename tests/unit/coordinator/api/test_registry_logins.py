@@ -4,6 +4,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from cloudless import __version__
 from cloudless.adapters.pki.encryption import ClusterKey
 from cloudless.coordinator.api.secrets.registries import RegistryLoginHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
@@ -13,6 +14,7 @@ from cloudless.core.identity.authorization import Caller
 from cloudless.core.identity.key_rotation import keys_in_use
 from cloudless.core.model import ClusterRecord, Role
 from cloudless.core.registry_logins import encryption_label, find_effective_login
+from cloudless.core.versions import level_of
 from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
 from cloudless.rpc.codec import encode_record
 from cloudless.rpc.v1 import secret_pb2 as pb
@@ -53,9 +55,9 @@ class Serving:
 
 
 @asynccontextmanager
-async def serving(folder, level="0.3"):
+async def serving(folder):
     async with serving_identity(folder) as service:
-        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
+        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         await service.cluster.replica.linearize(timeout_s=1)
         yield Serving(service)
 
@@ -126,13 +128,6 @@ async def test_only_admins_have_nodes_run_a_helper(tmp_path):
         set_current_caller(AuthenticatedCaller(Caller("ann", Role.ADMIN), None))
         await api.set(**helper)
         assert [(one.helper, one.updated_by) for one in await api.list()] == [("ecr-login", "person/ann")]
-
-
-@virtually
-async def test_logins_wait_for_the_end_of_an_upgrade(tmp_path):
-    async with serving(tmp_path, "0.2") as api:
-        with pytest.raises(Conflict, match="registry credentials require feature level"):
-            await api.set()
 
 
 @virtually

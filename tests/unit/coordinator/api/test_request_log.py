@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from cloudless import __version__
 from cloudless.agent.api import request_log
 from cloudless.coordinator.api.request_log import agent_queries, selection
 from cloudless.coordinator.api.request_log.handler import RequestLogHandler
@@ -15,6 +16,7 @@ from cloudless.coordinator.api.request_log.slow_paths import find_slow_paths
 from cloudless.coordinator.identity.request_attributes import find_facts
 from cloudless.core.model import RequestLogMode
 from cloudless.core.network.requests.path_times import PATHS_MAX, PathTimes
+from cloudless.core.versions import level_of
 from cloudless.errors import AgentUnreachable, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from cloudless.rpc.v1.request_log_pb2 import ListRequestsRequest
@@ -29,7 +31,7 @@ class Cluster:
         self.view = SimpleNamespace(
             nodes={name: describe_node(name) for name in nodes},
             workloads={},
-            cluster=SimpleNamespace(feature_level="0.14"),
+            cluster=SimpleNamespace(feature_level=level_of(__version__)),
             entries_of=lambda kind: {},
             quarantined={},
         )
@@ -60,8 +62,8 @@ class Cluster:
         return get_ids((await self.list(namespace, **fields)).requests)
 
 
-def describe_node(name, version="0.14.0", reachable=True):
-    info, spec = SimpleNamespace(version=version), SimpleNamespace(labels={})
+def describe_node(name, reachable=True):
+    info, spec = SimpleNamespace(), SimpleNamespace(labels={})
     return SimpleNamespace(id=name, info=info, spec=spec, reachable=reachable)
 
 
@@ -172,17 +174,14 @@ async def test_omissions_name_nodes_and_routes(cluster):
     await cluster.nodes["n2"].start(is_enabled=False)
     cluster.add_workload("shop", "web", request_log=RequestLogMode.OFF)
     cluster.add_workload("blog", "web", request_log=RequestLogMode.OFF)
-    cluster.view.nodes |= {"n3": describe_node("n3", reachable=False), "n4": describe_node("n4", "0.13.0")}
+    cluster.view.nodes |= {"n3": describe_node("n3", reachable=False)}
     page = await cluster.list()
     assert not page.requests
     assert [(item.kind, item.node_id or item.route) for item in page.omissions] == [
         ("node-log-off", "n2"),
         ("unreachable", "n3"),
-        ("too-old", "n4"),
         ("route-log-off", "shop.test"),
     ]
-    cluster.view.cluster.feature_level = "0.13"
-    assert "upgrade --finish" in (await cluster.list()).omissions[0].message
 
 
 @pytest.mark.parametrize(

@@ -60,13 +60,8 @@ async def test_what_cannot_be_a_secret_is_refused_by_field(tmp_path):
 
 
 @virtually
-async def test_before_the_level_and_without_certificates_there_are_none(tmp_path):
-    async with serving(tmp_path, level="0.1") as api:
-        with pytest.raises(Conflict, match=r"feature level 0\.2"):
-            await api.set()
-        with pytest.raises(InvalidSpec, match="secrets"):
-            await api.apply("db")
-        await api.level("0.2")
+async def test_secrets_require_tls(tmp_path):
+    async with serving(tmp_path) as api:
         for record in HOLDINGS.records:
             await api.cluster.memory.txn(_delete(keys.authority(record.id)), timeout_s=1)
         await api.cluster.replica.linearize(timeout_s=1)

@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from cloudless import __version__
 from cloudless.agent.api.usage_history import AgentUsage
 from cloudless.coordinator.api.monitoring.slow_routes import handler, measurements
 from cloudless.coordinator.api.monitoring.usage_history import agent_queries
@@ -24,6 +25,7 @@ from cloudless.core.monitoring.usage_history.series import CPU, MINUTE_MS, NODE,
 from cloudless.core.monitoring.usage_history.shortages import CPU_PRESSURE, CPU_THROTTLED, IO_PRESSURE
 from cloudless.core.network.requests.path_times import PathTime
 from cloudless.core.state.cluster_view import list_records
+from cloudless.core.versions import level_of
 from cloudless.errors import AgentUnreachable
 from cloudless.rpc.v1.slow_route_pb2 import DiagnoseSlowRoutesRequest
 from tests.harness.virtual_time import virtually
@@ -99,9 +101,9 @@ class Site:
 
 
 @asynccontextmanager
-async def serving_site(monkeypatch, level="0.14"):
+async def serving_site(monkeypatch):
     async with leading() as cluster:
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level_of(__version__)))
         view = build_store().view
         for node in view.nodes.values():
             await cluster.put(keys.node_info(node.id), node.info)
@@ -264,13 +266,6 @@ async def test_stopping_a_slow_service_sends_one_all_clear(monkeypatch):
         await site.cluster.add_workload(replace(web, spec=replace(web.spec, replicas=0)))
         (all_clear,) = await site.run(5, IDLE)
         assert all_clear.startswith("Resolved: shop.test")
-
-
-@virtually
-async def test_nothing_is_stored_below_the_feature_level(monkeypatch):
-    async with serving_site(monkeypatch, level="0.13") as site:
-        assert await site.run(10, FAST) + await site.run(10, SLOW) == []
-        assert list_records(site.view, SlowdownRecord) == []
 
 
 @virtually

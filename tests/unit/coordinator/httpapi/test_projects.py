@@ -3,16 +3,18 @@
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+from cloudless import __version__
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.coordinator.api.projects.handler import ProjectHandler
 from cloudless.coordinator.api.state_access import StateAccess
 from cloudless.core import keys
 from cloudless.core.model import BackupPolicy, ClusterRecord, RolloutPhase, RolloutRecord, VolumeRecord
 from cloudless.core.model.run import Run, RunHistory, RunState, RunTrigger
+from cloudless.core.versions import level_of
 from tests.unit.coordinator.httpapi.serving import serving, stub
 from tests.unit.coordinator.httpapi.visibility_fixtures import ADMIN, BOUND_VIEWER, As, manifest
 
-CLUSTER = ClusterRecord(id="ours", feature_level="0.11")
+CLUSTER = ClusterRecord(id="ours", feature_level=level_of(__version__))
 
 
 @asynccontextmanager

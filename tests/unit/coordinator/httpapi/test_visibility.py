@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.coordinator.identity.state_checksum_masking import format_digest
 from cloudless.core import keys
@@ -26,6 +27,7 @@ from cloudless.core.model import (
     TaskDesired,
 )
 from cloudless.core.redaction import REDACTED
+from cloudless.core.versions import level_of
 from tests.harness.builders import TestCluster, build_task_template
 from tests.unit.coordinator.httpapi.serving import serving
 from tests.unit.coordinator.httpapi.visibility_fixtures import ADMIN, BOUND_VIEWER, OPERATOR, VIEWER, As, manifest
@@ -64,6 +66,7 @@ async def test_a_plan_names_no_task_of_another_namespace():
     """A task that frees capacity is shown only to callers who may see it."""
     door = As(ADMIN)
     async with serving(door) as served:
+        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level_of(__version__)))
         await served.put(keys.SCHEDULER, SchedulerRecord(preemption=True))
         await served.put(keys.node_status("n1"), NodeStatus(reachability=Reachability.REACHABLE, since_ms=0))
         cpu = {"requests": {"cpu": "3"}}
@@ -90,7 +93,7 @@ async def test_a_plan_names_no_task_of_another_namespace():
 async def test_who_is_bound_sets_no_priority_over_other_namespaces_and_keeps_one_that_was_given():
     door = As(BOUND)
     async with serving(door) as served:
-        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level="0.2"))
+        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level_of(__version__)))
 
         async def apply(caller, **spec):
             door.caller = caller
@@ -182,7 +185,7 @@ async def test_a_watch_sends_access_records_only_to_admins_and_no_passwords_to_v
 async def test_a_viewer_gets_the_same_plan_for_a_right_and_a_wrong_guess(build):
     door = As(OPERATOR)
     async with serving(door) as served:
-        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level="0.3"))
+        await served.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level_of(__version__)))
         for password in ("earlier", "tiger"):
             assert (await served.ask("PUT", "/v1/workloads", data=manifest(**build(password))))[0] == 200
 
@@ -208,12 +211,11 @@ async def test_a_viewer_cannot_move_a_hidden_word_to_where_it_would_be_shown():
         assert (status, "tiger" in json.dumps(plan)) == (200, False)
 
 
-@pytest.mark.parametrize(("level", "distinct"), [("0.3", 1), ("0.11", 2), ("0.12", 3)])
-def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret(level, distinct):
+def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret():
     def digest_for(caller, sealed_key):
         authority = replace(AUTHORITY, sealed_key=sealed_key)
         cluster = TestCluster()
-        cluster.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level))
+        cluster.put(keys.CLUSTER, ClusterRecord(id="ours", feature_level=level_of(__version__)))
         cluster.put(keys.authority(authority.id), authority)
         context = copy_context()
         context.run(set_current_caller, AuthenticatedCaller(caller, SimpleNamespace()))
@@ -221,7 +223,7 @@ def test_a_viewer_gets_a_digest_that_is_keyed_with_a_secret(level, distinct):
 
     assert digest_for(OPERATOR, b"a") == f"{7:032x}"
     assert digest_for(VIEWER, b"a") == digest_for(VIEWER, b"a")
-    assert len({digest_for(OPERATOR, b"a"), digest_for(VIEWER, b"a"), digest_for(VIEWER, b"b")}) == (distinct)
+    assert len({digest_for(OPERATOR, b"a"), digest_for(VIEWER, b"a"), digest_for(VIEWER, b"b")}) == 3
 
 
 async def test_a_restricted_user_gets_only_the_events_of_their_namespaces():

@@ -12,6 +12,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from cloudless import __version__
 from cloudless.adapters.clock_and_ids import RandomIds, SystemClock
 from cloudless.adapters.grpc.error_status import to_status
 from cloudless.adapters.grpc.identity_client import call_identity_service
@@ -28,6 +29,7 @@ from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.state.expiry_leases import RecordLeases, RollingLease
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord
+from cloudless.core.versions import level_of
 from cloudless.errors import CloudlessError
 from cloudless.ports import Put, Txn
 from cloudless.rpc.codec import encode_record
@@ -103,7 +105,7 @@ class Coordinator:
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(running(self.replica.run(), self.committer.run(), auditor.run()))
             await self.replica.loaded.wait()
-            puts = [Put(keys.CLUSTER, encode_record(ClusterRecord(id=CLUSTER_ID, feature_level="0.6")))]
+            puts = [Put(keys.CLUSTER, encode_record(ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__))))]
             puts += [Put(keys.authority(record.id), encode_record(record)) for record in self.holdings.records]
             await self._store.txn(Txn(then=tuple(puts)), timeout_s=1)
             self.address = await self._listen(stack, handler, demanding=True)

@@ -3,6 +3,7 @@
 from contextlib import asynccontextmanager
 from itertools import count
 
+from cloudless import __version__
 from cloudless.coordinator.api.monitoring.events import AuditTrailHandler
 from cloudless.coordinator.identity import audit_trail
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
@@ -11,6 +12,7 @@ from cloudless.core.identity.audit_trail import PREFIX
 from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import ClusterRecord, EventRecord, Role
 from cloudless.core.plan import Change
+from cloudless.core.versions import level_of
 from cloudless.rpc.v1.event_pb2 import ListAuditEventsRequest
 from tests.harness.builders import build_running_task
 from tests.harness.virtual_time import running, virtually
@@ -56,9 +58,9 @@ class Trail:
 
 
 @asynccontextmanager
-async def open_trail(directory, level="0.13"):
+async def open_trail(directory):
     async with serving(directory) as service:
-        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
+        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         yield Trail(service)
 
 
@@ -122,14 +124,6 @@ async def test_a_bound_user_sees_only_the_own_namespaces_including_deleted_tasks
         set_current_caller(AuthenticatedCaller(Caller("developer", Role.VIEWER, namespaces=("default",)), None))
         assert await trail.list_messages() == ["task/t1"]
         assert await trail.list_messages(namespace="other") == []
-
-
-@virtually
-async def test_nothing_is_stored_before_the_upgrade_is_finished(tmp_path):
-    async with open_trail(tmp_path, "0.12") as trail:
-        await trail.record("a shell")
-        await trail.lead()
-        assert not (await trail.cluster.store.read_page(PREFIX)).kvs
 
 
 @virtually

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.adapters.pki.ca_endorsements import follow_endorsements
 from cloudless.adapters.pki.csr import build_csr, new_key
 from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
@@ -18,6 +19,7 @@ from cloudless.core.identity.access_rules import PACKAGE, RULES
 from cloudless.core.identity.ci_credentials import LAST_USE_PRECISION_MS, TTL_MAX_S
 from cloudless.core.identity.credential_lifecycle import REVOKED_RETENTION_MS, plan_identity_reap
 from cloudless.core.model import ClusterRecord, Role
+from cloudless.core.versions import level_of
 from cloudless.errors import AlreadyExists, Conflict, Denied, InvalidSpec, Unauthenticated
 from cloudless.rpc.v1 import identity_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -35,7 +37,7 @@ LIST_EVENTS = f"{PACKAGE}EventService/ListEvents"
 @asynccontextmanager
 async def upgraded(tmp_path):
     async with serving(tmp_path) as service:
-        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.6"))
+        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         yield service
 
 
@@ -80,14 +82,6 @@ async def test_all_problems_of_a_request_are_reported_together(tmp_path):
         for fields in ({"role": "ROLE_AGENT"}, {"role": "ROLE_COORDINATOR"}, {"namespaces": [""]}, {"ttl_s": -1}):
             with pytest.raises(InvalidSpec):
                 await create(service, **fields)
-
-
-@virtually
-async def test_creation_requires_feature_level_0_6(tmp_path):
-    async with serving(tmp_path) as service:
-        with pytest.raises(Conflict, match=r"feature level 0\.6") as raised:
-            await create(service)
-        assert "cloudless cluster upgrade --finish" in raised.value.hint
 
 
 @virtually
@@ -247,8 +241,6 @@ async def test_a_credential_does_not_pin_a_retiring_ca(tmp_path):
     async with serving(tmp_path) as service:
         await service.admin.RotateCa(pb.RotateCaRequest(), context())
         old, new = (service.view.authorities[name].record for name in ("cluster-1", "cluster-2"))
-        assert new.endorsements == ()  # the feature level does not allow endorsements yet
-        await service.cluster.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.6"))
         assert list((await create(service)).pins) == [old.pin, new.pin]
         await service.admin.RotateCa(pb.RotateCaRequest(hurry=True), context())
         assert list((await create(service, name="second")).pins) == [new.pin]

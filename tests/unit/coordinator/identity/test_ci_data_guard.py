@@ -13,7 +13,7 @@ from cloudless.core.identity.authorization import Allowed, Caller, authorize_met
 from cloudless.core.model import NamespaceRecord, PreviewRecord, Role
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.protection.ci_data_guard import authorize_write
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
+from cloudless.core.tasks.node_features import RETAIN_VOLUMES
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import Denied
 from cloudless.rpc.v1.volume_pb2 import DeleteVolumeRequest, ReleaseVolumeRequest
@@ -94,9 +94,7 @@ async def test_a_credential_can_only_extend_point_in_time_recovery(tmp_path):
 async def test_a_credential_deletes_only_what_can_be_undeleted(tmp_path, namespace, purge, unable, is_allowed):
     async with backup_rig(tmp_path) as rig:
         info = rig.view.nodes["n1"].info
-        info = replace(
-            info, capabilities=(*info.capabilities, FIELDS_OF_0_4), unable=dict.fromkeys(unable, "the disk is full")
-        )
+        info = replace(info, unable=dict.fromkeys(unable, "the disk is full"))
         await rig.put(keys.node_info("n1"), info)
         await rig.put(keys.preview("default--pr-1"), PreviewRecord(namespace="default--pr-1", project="default"))
         await rig.put_volume("old", namespace)

@@ -108,12 +108,10 @@ def test_a_holder_that_is_lost_is_replaced(lose, sources, targets):
     assert [(set(found), set(wanted)) for found, wanted in list_copies(cluster)] == [(sources, targets)]
 
 
-def test_nothing_is_copied_for_an_agent_that_restarts_nor_to_one_of_before():
+def test_nothing_is_copied_for_an_agent_that_restarts():
     cluster = build_cluster("new")
     cluster.set_reachable("n1", False, NOW_MS)
     assert not list_copies(cluster, NOW_MS + REPLICATION_DELAY_MS - 1)
-    cluster.add_node("n3", capabilities=())
-    assert not list_copies(cluster, NOW_MS + REPLICATION_DELAY_MS)
 
 
 def test_holders_follow_agent_reports_and_a_workload_without_holders_is_reported():

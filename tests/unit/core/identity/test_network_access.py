@@ -17,23 +17,23 @@ STATIC = replace(CONTAINER, service=ServiceSpec(networks=("back",), static_addre
 
 
 def cluster_with(spec, namespace="team-a", **fields):
-    cluster = build_cluster("0.7")
+    cluster = build_cluster()
     cluster.put(keys.workload(namespace, "other"), replace(record(spec), namespace=namespace, name="other", **fields))
     return cluster
 
 
 @pytest.mark.parametrize("spec", [JOINED, FOREIGN, STATIC])
 def test_a_restricted_user_can_use_only_what_the_namespace_already_has(spec):
-    assert [may(build_cluster("0.7"), caller, spec) for caller in UNBOUND] == ["Allowed", "Allowed"]
-    assert may(build_cluster("0.7", privileged=True), BOUND, spec) == "Allowed"
+    assert [may(build_cluster(), caller, spec) for caller in UNBOUND] == ["Allowed", "Allowed"]
+    assert may(build_cluster(privileged=True), BOUND, spec) == "Allowed"
     assert may(cluster_with(spec), BOUND, spec) == "Allowed"
-    assert may(build_cluster("0.7"), BOUND, spec) == "Denied"
+    assert may(build_cluster(), BOUND, spec) == "Denied"
     assert may(cluster_with(spec, "team-b"), BOUND, spec) == "Denied"
     assert may(cluster_with(spec, deleted_at_ms=1), BOUND, spec) == "Denied"
 
 
 def test_joining_is_denied_although_the_task_template_is_unchanged():
-    denial = authorize_workload_change(build_cluster("0.7").machine, BOUND, record(CONTAINER), record(JOINED))
+    denial = authorize_workload_change(build_cluster().machine, BOUND, record(CONTAINER), record(JOINED))
     assert [problem.field for problem in denial.problems] == ["spec.sharedNetworks"]
     assert "join the shared network data" in denial.reason
 

@@ -185,19 +185,12 @@ def test_who_may_not_ask_for_privileges_may_scale_but_not_change_what_has_them()
     assert may(cluster, BOUND, PROCESS, held) == "Allowed"
 
 
-def test_a_workload_of_before_keeps_what_it_has_and_gets_no_more() -> None:
-    cluster, held = build_cluster(), record(replace(secured(PROCESS), volumes=HOST_PATH), "")
-    other = replace(held.spec, command=("other",))
-    assert may(cluster, BOUND, other, held) == "Allowed"
-    assert may(cluster, BOUND, secured(other, add_capabilities=("SYS_ADMIN",)), held) == "Denied"
-    writable = replace(HOST_PATH[0], read_only=False)
-    read_only = replace(held, spec=replace(held.spec, volumes=(replace(writable, read_only=True),)))
-    assert may(cluster, BOUND, other, read_only) == "Denied"
-    assert may(cluster, BOUND, other, replace(held, spec=PROCESS)) == "Denied", "what it has given up stays so"
-
-
-def test_nobody_is_refused_before_anybody_could_be_allowed() -> None:
-    assert may(build_cluster("0.1"), BOUND, secured(PROCESS, run_as_user=0)) == "Allowed"
+def test_changing_a_stored_workload_with_privileges_needs_the_grant_that_the_error_names() -> None:
+    stored = record(replace(secured(PROCESS), volumes=HOST_PATH))
+    changed = replace(stored.spec, command=("other",))
+    denial = authorize_workload_change(build_cluster().machine, BOUND, stored, record(changed))
+    assert "`cloudless namespace set team-a --privileged`" in denial.hint
+    assert may(build_cluster(privileged=True), BOUND, changed, stored) == "Allowed"
 
 
 def test_commands_run_beside_a_task_with_privileges_only_by_who_may_ask_for_them() -> None:
@@ -212,7 +205,6 @@ def test_commands_run_beside_a_task_with_privileges_only_by_who_may_ask_for_them
     root = secured(PROCESS, run_as_user=0)
     assert judge(build_cluster(), BOUND, record(PROCESS))
     assert not judge(build_cluster(), BOUND, record(root))
-    assert judge(build_cluster(), BOUND, record(root, ""))
     assert judge(build_cluster(privileged=True), BOUND, record(root))
     assert all(judge(build_cluster(), caller, record(root)) for caller in UNBOUND)
 
@@ -222,8 +214,6 @@ def test_commands_run_beside_a_task_with_privileges_only_by_who_may_ask_for_them
     [
         (CONTAINER, record(CONTAINER), True),
         (replace(CONTAINER, volumes=HOST_PATH), record(replace(CONTAINER, volumes=HOST_PATH)), False),
-        (replace(CONTAINER, volumes=HOST_PATH), record(replace(CONTAINER, volumes=HOST_PATH), ""), True),
-        (replace(CONTAINER, volumes=HOST_PATH), record(CONTAINER, ""), False),
     ],
 )
 def test_root_in_a_container_is_allowed_only_if_the_caller_could_deploy_it(
@@ -236,7 +226,7 @@ def test_root_in_a_container_is_allowed_only_if_the_caller_could_deploy_it(
     cluster.put(keys.task_desired("t"), desired)
     as_root = replace(workload, spec=secured(task_spec, run_as_user=0))
     decisions = (
-        authorize_exec(cluster.machine, BOUND, cluster.machine.tasks["t"], as_any_user=True),
+        authorize_exec(cluster.machine, BOUND, cluster.machine.tasks["t"]),
         authorize_workload_change(cluster.machine, BOUND, workload, as_root),
     )
     assert [isinstance(decision, Allowed) for decision in decisions] == [expected, expected]

@@ -1,5 +1,6 @@
 """The setup that `test_prefetch` shares with other test modules."""
 
+from cloudless import __version__
 from cloudless.core import keys
 from cloudless.core.model import (
     ClusterRecord,
@@ -12,6 +13,7 @@ from cloudless.core.model import (
 from cloudless.core.model.storage.standby_download import DownloadReport
 from cloudless.core.monitoring.problems.problem_list import find_suspects, find_workload_problems
 from cloudless.core.orchestration import explain_workload
+from cloudless.core.versions import level_of
 from cloudless.core.volumes.downloads import list_standby_downloads
 from tests.unit.core.orchestration.placement_groups_fixtures import STOP_FIRST, Groups
 
@@ -32,9 +34,9 @@ def build_download_report(view, node_id, state):
 class Update(Groups):
     """A container workload on three nodes. Its agents answer a prefetch request only when the test says so."""
 
-    def __init__(self, *volumes, level="0.8", rollout=STOP_FIRST, **spec):
+    def __init__(self, *volumes, rollout=STOP_FIRST, **spec):
         super().__init__()
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level_of(__version__)))
         self.add("web", *volumes, group="", executor=ExecutorKind.DOCKER, image="web:1", rollout=rollout, **spec)
         self.go_on()
         self.old_ids = self.task_ids()

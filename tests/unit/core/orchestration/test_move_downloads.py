@@ -21,7 +21,7 @@ NAME = "web.data.0"
 
 class Move(Update):
     def __init__(self, *volumes, **spec):
-        super().__init__(*volumes, level="0.14", **spec)
+        super().__init__(*volumes, **spec)
         self.view = self.cluster.machine
         self.source = self.only().desired.node_id
         self.others = sorted(self.view.nodes.keys() - {self.source})

@@ -81,14 +81,10 @@ def test_a_restart_can_still_move_a_task_with_placement_preferences():
     assert update.images() == {0: ("empty", "web:1")}
 
 
-@pytest.mark.parametrize("cause", ["level", "agent", "selector", "backoff"])
+@pytest.mark.parametrize("cause", ["selector", "backoff"])
 def test_the_old_task_stops_immediately_if_a_prefetch_is_impossible_or_useless(cause):
-    update = Update(level="0.7" if cause == "level" else "0.8", on="n0")
-    if cause == "agent":
-        info = update.cluster.machine.nodes["n0"].info
-        capabilities = tuple(name for name in info.capabilities if name != "fields-of-0.8")
-        update.cluster.put(keys.node_info("n0"), replace(info, capabilities=capabilities))
-    elif cause == "backoff":
+    update = Update(on="n0")
+    if cause == "backoff":
         update.cluster.report(update.only().id, TaskState.BACKOFF)
     update.begin(placement={"node_selector": {"is": "n1" if cause == "selector" else "n0"}})
     assert not update.active()

@@ -10,7 +10,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.identity.sessions import find_provider
 from cloudless.core.model import OidcProvider
 from cloudless.core.network.console.publication import find_console_origin
@@ -49,9 +49,7 @@ class ProviderHandlers:
 
     async def SetOidcProvider(self, request: pb.SetOidcProviderRequest, context: Any) -> pb.SetOidcProviderResponse:
         _validate(request)
-        require_encryption(
-            await self._access.read_view(ReadOptions(), context), "OIDC providers", feature_gates.CONSOLE_SESSIONS
-        )
+        require_encryption(await self._access.read_view(ReadOptions(), context), "OIDC providers")
         try:
             await self._client.discover(request.issuer)
         except Unavailable as error:

@@ -19,7 +19,6 @@ from cloudless.coordinator.identity.caller import (
     is_viewer,
     manages_identities,
 )
-from cloudless.core import feature_gates
 from cloudless.core.identity.session_lifecycle import (
     LINK_TTL_DEFAULT_S,
     LINK_TTL_MAX_S,
@@ -55,7 +54,7 @@ class SessionHandlers:
             raise InvalidSpec([FieldViolation("ttl_s", f"must be between 1 and {LINK_TTL_MAX_S} seconds (7 days)")])
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "sign-in links", feature_gates.CONSOLE_SESSIONS)
+            require_encryption(view, "sign-in links")
             now_ms = self._access.clock.wall_ms()
             if request.if_absent and find_user(view, name) is not None:
                 raise AlreadyExists(

@@ -9,7 +9,6 @@ from cloudless.coordinator.api.identity.enrollment import parse_role
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import current_actor
-from cloudless.core import feature_gates
 from cloudless.core.identity.oidc_accounts import (
     get_account,
     list_accounts,
@@ -42,7 +41,7 @@ class UserHandlers:
         name, grant = request.name, parse_grant(request.name, parse_role(request.role), request.namespaces)
 
         def decide(view: View) -> WriteDecision:
-            require_encryption(view, "role changes", feature_gates.CONSOLE_SESSIONS)
+            require_encryption(view, "role changes")
             check_revision(require_user_unchanged(view, name).mod_revision, request.options, f"user {name}")
             if request.account_id:
                 return WriteDecision(self._plan_assignment(view, request.account_id, name, grant), {})

@@ -69,8 +69,7 @@ class CollectedHistory:
         starts_ms = query.list_starts_ms()
         self.nodes[node_id] = {}
         for series in response.series:
-            # An older agent returns other metrics and more steps than the query selects.
-            values = array("f", series.values[-len(starts_ms) :])
+            values = array("f", series.values)
             is_selected = series.owner in query.since_ms and series.metric in query.metrics
             if is_selected and len(values) == len(starts_ms) and math.isfinite(sum(values)):
                 hidden_steps = bisect_left(starts_ms, query.since_ms[series.owner])

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.model.network import service_fault as reasons
 from cloudless.core.model.network.service_fault import ServiceFault
@@ -31,7 +30,6 @@ from cloudless.core.monitoring.problems.routes.dependencies import (
 from cloudless.core.monitoring.problems.routes.route_facts import Report, RouteFacts, join_urls, name_of, to_sentence
 from cloudless.core.network.external_access.routes import HostPath, count_ready, routes_of
 from cloudless.core.network.route_health.page_defects import PAGE_DEFECTS
-from cloudless.core.versions import has_reached
 
 START_GRACE_MS = 60_000
 """How long a stopped workload may take to start before the 503 responses of its routes count as an outage."""
@@ -219,8 +217,7 @@ class BackendAnalysis:
         return f"Run {logs} to find the cause.{protocol * (fault.reason == reasons.INVALID_RESPONSE)}", [logs]
 
     def _suggest_request_log(self, fault: ServiceFault) -> str:
-        cluster, filters = self._facts.view.cluster, _REQUEST_FILTERS.get(fault.reason)
-        if not (filters and cluster and has_reached(cluster.feature_level, feature_gates.REQUEST_LOG)):
+        if not (filters := _REQUEST_FILTERS.get(fault.reason)):
             return ""
         return f" To list the affected requests, run `cloudless workload logs {self._name} --requests {filters}`."
 

@@ -3,6 +3,7 @@
 import json
 from types import SimpleNamespace
 
+from cloudless import __version__
 from cloudless.adapters.http.messages import HttpCaller, HttpRequest, HttpResponse
 from cloudless.coordinator.api.grpc_services import SERVICES
 from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
@@ -20,6 +21,7 @@ from cloudless.coordinator.identity.authorizer import Authorizer
 from cloudless.coordinator.identity.caller import find_current_caller, set_current_caller
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, PublishedConsole
+from cloudless.core.versions import level_of
 from tests.unit.coordinator.identity.serving import CLUSTER_ID
 
 HOST = "console.example.test"
@@ -112,16 +114,13 @@ class Site:
         self.api = HttpApi("c1", ROUTER, resolve, self.authorizer, lambda: "{}", build_gateway=build_gateway)
 
     async def start(self):
-        await self.set_level("0.11")
+        await self.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         await self.publish(1)
         self.admin = await self.enroll("root", "ROLE_ADMIN")
 
     async def put(self, key, record):
         await self.service.cluster.put(key, record)
         await self.service.cluster.replica.linearize(timeout_s=60)
-
-    async def set_level(self, level):
-        await self.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
 
     async def publish(self, at_ms):
         await self.put(keys.PUBLISHED_CONSOLE, PublishedConsole(host=HOST, published_at_ms=at_ms))

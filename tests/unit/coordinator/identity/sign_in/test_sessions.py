@@ -168,12 +168,10 @@ async def test_links_are_bounded_and_expired_links_are_deleted(site):
     assert len(list_sessions(site.view)) == 1
 
 
-async def test_invalid_requests_and_an_unfinished_upgrade_store_nothing(site):
+async def test_invalid_requests_store_nothing(site):
     invalid = [{"name": "A/b"}, {"role": "ROLE_AGENT"}, {"role": "ROLE_ADMIN", "namespaces": ["a"]}, {"ttlS": -1}]
     for fields in invalid:
         await site.admin.call("POST", LINKS, fields, status=400)
-    await site.set_level("0.10")
-    await site.admin.call("POST", LINKS, {}, status=409)
     assert not list_sessions(site.view)
 
 

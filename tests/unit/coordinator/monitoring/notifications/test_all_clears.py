@@ -47,13 +47,11 @@ async def test_the_upgrade_of_a_single_server_does_not_resolve_its_lack_of_voter
         assert cluster.received["ops"] == titles
 
 
-@pytest.mark.parametrize(("level", "is_counted"), [("0.12", False), ("0.13", True)])
 @virtually
-async def test_a_new_leader_counts_downtime_before_it_may_send(tmp_path, level, is_counted):
+async def test_a_new_leader_counts_downtime_before_it_may_send(tmp_path):
     async with notifying(tmp_path, "ops") as cluster:
         store = cluster.service.cluster
         view = store.replica.machine
-        await store.put(keys.CLUSTER, replace(view.cluster, feature_level=level))
         sent = NotifiedProblem(key="node-offline/h3", severity="error")
         await store.put(keys.notification_status("ops"), NotificationStatus(problems=(sent,)))
         cluster.shop.add("pinned", on="h3")
@@ -61,4 +59,4 @@ async def test_a_new_leader_counts_downtime_before_it_may_send(tmp_path, level, 
         cluster.observe(leader_id="h2")
         await CLOCK.sleep(20)
         (incident,) = status_of(view, "ops").problems
-        assert (bool(incident.down_since_ms), cluster.received["ops"]) == (is_counted, [])
+        assert (bool(incident.down_since_ms), cluster.received["ops"]) == (True, [])

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.cli.output.problem_views import format_unmatched_silences
 from cloudless.coordinator.api.cluster.status import ClusterHandlers
 from cloudless.coordinator.api.monitoring.silences import SilenceHandlers
@@ -14,7 +15,7 @@ from cloudless.core.identity.authorization import Caller
 from cloudless.core.model import NodeSpec, Role, Silence, SilenceList
 from cloudless.core.monitoring.problem_groups.arrangement import arrange_problems
 from cloudless.core.monitoring.problem_groups.silences import read_silences
-from cloudless.errors import Conflict, Denied, InvalidSpec, NotFound
+from cloudless.errors import Denied, InvalidSpec, NotFound
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.api.cluster_fixtures import MEMBERS, PEERS, QUOTA
@@ -24,8 +25,8 @@ from tests.unit.core.monitoring.notifications.planner_fixtures import CRASH, FAI
 
 
 @asynccontextmanager
-async def silencing(folder, level="0.12"):
-    async with serving_api(folder, level) as api:
+async def silencing(folder):
+    async with serving_api(folder) as api:
         api.list_visible = lambda *_: arrange_problems(api.service.view, [OFFLINE, CRASH, FAILING], CLOCK.wall_ms())
         api.handlers = SilenceHandlers(SimpleNamespace(access=api.service.access, problems=api))
         yield api
@@ -64,19 +65,18 @@ async def test_a_write_removes_expired_silences(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("level", "fields", "error"),
+    ("fields", "error"),
     [
-        ("0.11", {}, Conflict),
-        ("0.12", {"problem_id": "unknown"}, NotFound),
-        ("0.12", {"problem_id": "maintenance/unknown"}, NotFound),
-        ("0.12", {"duration_s": 2**62}, InvalidSpec),
-        ("0.12", {"reason": " "}, InvalidSpec),
-        ("0.12", {"reason": "a\x1b[2J"}, InvalidSpec),
+        ({"problem_id": "unknown"}, NotFound),
+        ({"problem_id": "maintenance/unknown"}, NotFound),
+        ({"duration_s": 2**62}, InvalidSpec),
+        ({"reason": " "}, InvalidSpec),
+        ({"reason": "a\x1b[2J"}, InvalidSpec),
     ],
 )
 @virtually
-async def test_an_invalid_request_is_rejected(tmp_path, level, fields, error):
-    async with silencing(tmp_path, level) as api:
+async def test_an_invalid_request_is_rejected(tmp_path, fields, error):
+    async with silencing(tmp_path) as api:
         with pytest.raises(error):
             await silence(api, **fields)
 
@@ -84,7 +84,9 @@ async def test_an_invalid_request_is_rejected(tmp_path, level, fields, error):
 @virtually
 async def test_the_status_lists_a_silence_after_its_problem_has_ended(tmp_path):
     async with silencing(tmp_path) as api:
-        handlers = ClusterHandlers(api.service.access, SimpleNamespace(), MEMBERS, PEERS, CLOCK, "0.12.0", QUOTA, api)
+        handlers = ClusterHandlers(
+            api.service.access, SimpleNamespace(), MEMBERS, PEERS, CLOCK, __version__, QUOTA, api
+        )
 
         async def list_lines(**fields):
             status = await handlers.GetStatus(GetStatusRequest(**fields), None)

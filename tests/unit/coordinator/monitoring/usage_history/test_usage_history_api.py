@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cloudless.agent.api.usage_history import LEGACY_SERIES_MAX, AgentUsage
+from cloudless.agent.api.usage_history import AgentUsage
 from cloudless.coordinator.api.monitoring.usage_history import agent_queries, handler
 from cloudless.core.monitoring.usage_history.history import UsageHistory
 from cloudless.core.monitoring.usage_history.response_times import BUCKET_METRICS, find_bucket
@@ -14,7 +14,6 @@ from cloudless.core.monitoring.usage_history.series import CPU, ERRORS, MINUTE_M
 from cloudless.core.monitoring.usage_history.shortages import IO_PRESSURE
 from cloudless.errors import AgentUnreachable, InvalidSpec
 from cloudless.rpc.v1 import usage_pb2 as pb
-from cloudless.rpc.v1.agent_usage_pb2 import ReadRecordedUsageRequest
 
 WEB = SeriesKey("shop/web", "", CPU)
 
@@ -85,15 +84,6 @@ def build_traffic(*times_ms, route="shop.test", has_buckets=True):
     return {SeriesKey("shop/web", route, metric): count for metric, count in counts.items()}
 
 
-async def test_an_older_coordinator_receives_only_the_series_that_it_supports(histories):
-    routes = [build_traffic(5, route=f"{number}.test") for number in range(LEGACY_SERIES_MAX)]
-    histories["n1"].record(100, {key: count for route in routes for key, count in route.items()})
-    request = ReadRecordedUsageRequest(owners=["shop/web"], last_minute=100)
-    response = await AgentUsage(histories["n1"], None).ReadRecordedUsage(request, None)
-    assert (len(response.series), response.truncated) == (LEGACY_SERIES_MAX, True)
-    assert {series.metric for series in response.series} == {REQUESTS, ERRORS}
-
-
 async def test_percentiles_come_from_the_buckets_of_all_nodes_and_only_on_request(histories):
     histories["n1"].record(100, build_traffic(*[5] * 90) | {SeriesKey("shop/web", "", IO_PRESSURE): 40})
     histories["n2"].record(100, build_traffic(*[700] * 10))
@@ -102,7 +92,7 @@ async def test_percentiles_come_from_the_buckets_of_all_nodes_and_only_on_reques
     assert newest == {REQUESTS: [-1, 100], ERRORS: [-1, 0], "response_p50_ms": [-1, 5.6], "response_p95_ms": [-1, 750]}
 
 
-async def test_requests_on_an_agent_without_buckets_make_the_percentiles_partial(histories):
+async def test_requests_without_buckets_make_the_percentiles_partial(histories):
     for minute, old_times_ms in ((99, ()), (100, (700,))):
         histories["n1"].record(minute, build_traffic(20_000))
         histories["n2"].record(minute, build_traffic(*old_times_ms, has_buckets=False))
@@ -110,14 +100,13 @@ async def test_requests_on_an_agent_without_buckets_make_the_percentiles_partial
     assert (p95.metric, p95.values[-2:], p95.partial_indexes) == ("response_p95_ms", [10_000, 10_000], [59])
 
 
-async def test_a_short_range_has_the_same_result_from_an_agent_that_ignores_the_selection(histories):
+async def test_a_query_selects_metrics_and_steps(histories):
     for minute in (98, 99, 100):
         histories["n1"].record(minute, build_traffic(*[5] * minute) | {WEB: 1})
     query = agent_queries.HistoryQuery(since_ms={"shop/web": 0}, now_ms=102 * MINUTE_MS, metrics=[REQUESTS], steps=2)
-    for request in (query.to_request(), ReadRecordedUsageRequest(owners=["shop/web"], last_minute=100)):
-        collected = agent_queries.CollectedHistory()
-        collected.add("n1", query, await AgentUsage(histories["n1"], None).ReadRecordedUsage(request, None))
-        assert {key.metric: list(values) for key, values in collected.nodes["n1"].items()} == {REQUESTS: [99, 100]}
+    collected = agent_queries.CollectedHistory()
+    collected.add("n1", query, await AgentUsage(histories["n1"], None).ReadRecordedUsage(query.to_request(), None))
+    assert {key.metric: list(values) for key, values in collected.nodes["n1"].items()} == {REQUESTS: [99, 100]}
 
 
 async def test_an_unknown_range_is_rejected(histories):

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.agent.network.local_service_map import decode_secrets
 from cloudless.coordinator.agents.service_map.proxy_secret_cache import SecretsSource
 from cloudless.coordinator.api.network.console_address import ConsoleAddressHandlers
@@ -31,6 +32,7 @@ from cloudless.core.network.console.status import START_TIMEOUT_MS
 from cloudless.core.network.external_access.endpoint_reservations import guard_claims
 from cloudless.core.network.service_map import ProxyConsole
 from cloudless.core.plan import Change
+from cloudless.core.versions import level_of
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.rpc.v1 import console_address_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -48,7 +50,7 @@ WILDCARD = "*.team.localhost"
 async def two_hosts(folder):
     """Yield a cluster with the coordinator host c1 and the worker n1."""
     async with rigged(folder) as rig:
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.11"))
+        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level_of(__version__)))
         coordinator = CoordinatorRecord(id="c1", api_address="10.0.0.1:8080", http_address="10.0.0.1:8081")
         await rig.put(keys.coordinator("c1"), coordinator)
         await enroll(rig, Role.COORDINATOR, "c1")
@@ -105,9 +107,6 @@ async def test_invalid_requests_and_dry_runs_store_nothing(tmp_path):
                 await publish(rig, **fields)
         plan = await publish(rig, "https://Console.Example.com./", dry_run=True)
         assert (plan.host, plan.certificate_source, plan.addresses) == ("console.example.com", "ACME", ["10.0.0.1"])
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.10"))
-        with pytest.raises(Conflict, match="feature level"):
-            await publish(rig)
         assert (await call(rig, "GetConsoleStatus")).state == "PRIVATE"
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.cli.output.top import DISK_USAGE
 from cloudless.core import keys
 from cloudless.core.model import (
@@ -22,6 +23,7 @@ from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
 from cloudless.core.monitoring.problems.node_contents import NodeContents
 from cloudless.core.monitoring.problems.node_problems import find_node_problems
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
+from cloudless.core.versions import level_of
 from tests.harness.builders import TestCluster, build_workload
 
 GB = 1_000_000_000
@@ -32,7 +34,7 @@ MOUNT = Volume(name="data", mount_path="/data", persistent=True, claim=FOLDER)
 def build_cluster(database="", **diagnosis):
     cluster = TestCluster()
     cluster.add_node("h1")
-    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
+    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level_of(__version__)))
     cluster.put(keys.volume("shop", FOLDER), VolumeRecord(namespace="shop", name=FOLDER, id="current", node_id="h1"))
     cluster.add_workload(build_workload("web", "shop", volumes=(MOUNT,)))
     condition = NodeCondition(

@@ -139,9 +139,8 @@ def with_slow_route() -> Facts:
     return Facts(cluster=replace(_whole(), slow_routes=(route,)))
 
 
-def with_unprotected_volume(level: str) -> Facts:
-    facts = all_are(version=f"{level}.0", feature_level=level)
-    return Facts(cluster=replace(facts.cluster, volumes=(VolumeFacts(name="db", node_id="n1"),)))
+def with_unprotected_volume() -> Facts:
+    return Facts(cluster=replace(_whole(), volumes=(VolumeFacts(name="db", node_id="n1"),)))
 
 
 PLANTED: dict[str, Callable[[], Facts]] = {
@@ -205,17 +204,16 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "corrupt": lambda: all_are(store=store(alarms=("CORRUPT of 1",))),
     "version-skew": lambda: cluster(coordinator(3, version="1.3.0")),
     "upgrade-unfinished": lambda: all_are(version="1.3.1", feature_level="1.2"),
-    "release-old": lambda: build_dated_facts("0.12.0", date(2027, 7, 3)),
+    "release-old": lambda: build_dated_facts("0.14.0", date(2027, 7, 8)),
     "etcd-skew": lambda: cluster(coordinator(3, etcd_version="3.7.1")),
     "etcd-refused": lambda: cluster(coordinator(3, etcd_version="3.5.4", etcd_verdict="refused", etcd_reason="lossy")),
     "etcd-degraded": lambda: cluster(coordinator(3, etcd_verdict="degraded", etcd_reason="lost events")),
     "etcd-old": lambda: cluster(coordinator(3, etcd_verdict="warn", etcd_reason="ended")),
     "digest-differs": lambda: cluster(coordinator(3, digest="ffff")),
     "quarantined": lambda: all_are(quarantine=(("workloads/default/x", "newer format"),)),
-    "older-defaults": lambda: cluster(coordinator(3, older_defaults=2)),
     "set-aside": lambda: cluster(coordinator(3, set_aside=(("workload default/x", "KeyError: 'y'"),))),
     "tasks-unwell": lambda: reported("workload-waiting"),
-    "volumes-unprotected": lambda: with_unprotected_volume("0.9"),
+    "volumes-unprotected": lambda: with_unprotected_volume(),
     "nodes-unbalanced": lambda: Facts(cluster=replace(_whole(), balance=BalanceFacts(
         overloaded_node_ids=("n1",), commands=("cloudless node cordon n1",)))),
     "single-point-of-failure": lambda: Facts(cluster=replace(_whole(), losses=(LossReport(node_ids=("n1",)),))),
@@ -231,9 +229,6 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "nodes-offline": lambda: reported("node-offline"),
     "node-unreached": lambda: reported("node-unreachable"),
     "nodes-unlimited": lambda: Facts(cluster=replace(_whole(), nodes_unlimited=(("pi-1", "turned off"),))),
-    "defaults-left-out": lambda: Facts(
-        cluster=replace(all_are(feature_level="1.2").cluster, agents=(("n1", "0.1.0"), ("n2", "1.2.0")))
-    ),
     "agents-ahead": lambda: Facts(cluster=replace(_whole(), agents=(("n1", "1.2.9"), ("n2", "1.3.0")))),
     "nodes-cordoned": lambda: all_are(nodes_ready=2, nodes_cordoned=1),
     "node-taken": lambda: replace(cluster(), cluster=replace(cluster().cluster, namesakes=(("n1", "a copy"),))),

@@ -38,7 +38,6 @@ from tests.unit.core.monitoring.doctor.diagnosis_fixtures import (
     network,
     silent,
     store,
-    with_unprotected_volume,
 )
 
 
@@ -180,16 +179,12 @@ def test_durations_read_well(seconds: float, words: str) -> None:
     assert duration(seconds) == words
 
 
-def test_unprotected_volumes_are_not_reported_before_backups_are_available() -> None:
-    assert "volumes-unprotected" not in [finding.code for finding in diagnose(with_unprotected_volume("0.8"))]
-
-
 def test_the_clock_warning_names_the_host():
     (finding,) = diagnose(host(clock_synchronised=False, hostname="laptop"))
     assert "the clock of laptop" in finding.says
 
 
 def test_a_release_is_old_after_six_months_unless_it_is_newer_than_the_client():
-    assert not find_old_release(["0.12.0"], date(2027, 6, 30))
+    assert not find_old_release(["0.14.0"], date(2027, 7, 5))
     assert find_old_release([__version__, "99.0.0"], date(2099, 1, 1)) == __version__
     assert not find_old_release(["99.0.0"], date(2099, 1, 1))

@@ -11,7 +11,6 @@ from cloudless.core.model import AuthorityPhase, NodeNetwork
 from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactRecord, ArtifactVersion
 from cloudless.core.model.storage.volume import VolumeMove
 from cloudless.core.monitoring.problems.coordinator_problems import find_authority_problems
-from cloudless.core.tasks.node_features import FIELDS_OF_0_3
 from cloudless.core.volumes.volume_lookup import find_volume
 from tests.unit.core.monitoring.notifications.planner_fixtures import Destination
 from tests.unit.core.monitoring.problems.shop import NOW_MS, Shop
@@ -54,7 +53,6 @@ def test_a_long_move_is_stuck_only_without_progress(shop, copied_gib, is_stuck):
 
 
 def test_a_pushed_image_needs_copies_while_a_workload_uses_it(shop):
-    shop.update_node("h2", capabilities=(*shop.view.nodes["h2"].info.capabilities, FIELDS_OF_0_3))
     shop.add("web", image_digest="a" * 64)
     (pin,) = list_pins(shop.view.workloads["shop", "web"].record.spec)
     holder = ArtifactHolder(node_id="h3", agent_id="disk-h3")

@@ -2,11 +2,13 @@
 
 import pytest
 
+from cloudless import __version__
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, HeldVolume, Rollout, TaskState, Volume
 from cloudless.core.monitoring.problems.catalog import degrades_health
 from cloudless.core.orchestration import explain_workload
 from cloudless.core.orchestration.restart_backoff import EXIT_MESSAGE_MAX, describe_exit
+from cloudless.core.versions import level_of
 from cloudless.core.volumes.imports import build_import_directory, record_import, require_new
 from cloudless.core.volumes.lifecycle_operations import delete, release
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -27,7 +29,7 @@ class Recovery(Shop):
 
     def __init__(self):
         super().__init__()
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.5"))
+        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level_of(__version__)))
         self.scale(0, "backup")
         self.commit(delete(self.view, "shop", "backups", self.now_ms).change)
 

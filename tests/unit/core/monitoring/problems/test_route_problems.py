@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.core import keys
 from cloudless.core.compose.releases.services import as_stopped
 from cloudless.core.model import (
@@ -29,6 +30,7 @@ from cloudless.core.network.certificates.certificate_catalog import INTERNAL, ke
 from cloudless.core.network.certificates.issuance import DAY_MS
 from cloudless.core.network.certificates.status import OrderBlocker
 from cloudless.core.network.external_access.node_network_status import redact_faults
+from cloudless.core.versions import level_of
 from tests.unit.core.monitoring.problems.route_problems_fixtures import HOST, LISTENING, build_site, find, report
 from tests.unit.core.monitoring.problems.shop import NOW_MS
 
@@ -232,7 +234,7 @@ def test_a_route_fails_until_its_authentication_service_listens(monkeypatch):
 
 def test_an_offline_proxy_node_does_not_warn_about_managed_names():
     shop = build_site()
-    shop.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.13"))
+    shop.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level_of(__version__)))
     shop.cluster.put(keys.dns_zone(HOST), DnsZone(name=HOST, settings=DnsZoneSettings(namespaces=("shop",))))
     status = DnsZoneStatus(name=HOST, names=(DnsName(name=HOST, values=("192.0.2.3",)),))
     shop.cluster.put(keys.dns_zone_status(HOST), status)
@@ -268,11 +270,9 @@ def test_a_timeout_is_attributed_to_a_stalled_host_that_stores_the_projects_data
 
 
 @pytest.mark.parametrize(
-    ("level", "reason", "filters"),
-    [("0.14", "application-error", "--status 5xx"), ("0.14", "timeout", "--slower-than 5s"), ("0.13", "timeout", "")],
+    ("reason", "filters"), [("application-error", "--status 5xx"), ("timeout", "--slower-than 5s")]
 )
-def test_a_failing_route_names_the_command_that_lists_its_requests(level, reason, filters):
+def test_a_failing_route_names_the_command_that_lists_its_requests(reason, filters):
     shop = build_site()
-    shop.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     report(shop, "h1", reason, route=HOST, status=500)
     assert find(shop).fix.partition("`cloudless workload logs shop/web --requests ")[2].removesuffix("`.") == filters

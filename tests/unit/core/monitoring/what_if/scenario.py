@@ -2,18 +2,20 @@
 
 from dataclasses import replace
 
+from cloudless import __version__
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, FailoverMode, TaskState, Volume, VolumeProtection, VolumeStandby
 from cloudless.core.monitoring.what_if.loss import Loss
 from cloudless.core.monitoring.what_if.prediction import predict_loss
 from cloudless.core.orchestration import plan_workloads
-from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELD_FEATURES
+from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS
+from cloudless.core.versions import level_of
 from cloudless.core.volumes.task_fences import build_fence
 from cloudless.core.volumes.volume_lookup import find_volume
 from tests.harness.builders import TestCluster, build_workload
 
 HOSTS = ("h1", "h2", "h3")
-FEATURES = (*FEATURE_DESCRIPTIONS, *FIELD_FEATURES)
+FEATURES = tuple(FEATURE_DESCRIPTIONS)
 NOW_MS = 10_000_000
 DATA = Volume(name="data", mount_path="/data", persistent=True, claim="data")
 
@@ -21,7 +23,7 @@ DATA = Volume(name="data", mount_path="/data", persistent=True, claim="data")
 class Scenario(TestCluster):
     def __init__(self):
         super().__init__()
-        self.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.10"))
+        self.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level=level_of(__version__)))
         for host, zone in zip(HOSTS, "aab", strict=True):
             self.add_node(
                 host, agent_id=f"disk-{host}", zone=zone, address=f"10.0.0.{host[1]}:1", capabilities=FEATURES
