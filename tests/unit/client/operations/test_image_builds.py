@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.client.compose.local_docker import docker_cli
+from cloudless.client.compose import docker_cli
 from cloudless.client.compose.project_resources import build_images
 from cloudless.client.operations.artifacts import docker_socket
 from cloudless.core.compose.convert.inputs_and_outputs import Build
