@@ -65,10 +65,9 @@ def test_a_release_is_undone_and_a_drain_keeps_the_last_write(pooled_cluster):
 
     for process in cluster.processes.values():
         process.tree = ROOT
-    cluster.stop("coordinator-1")
+    cluster.stop("agent-1", "agent-2", "coordinator-1")
     cluster.start("coordinator-1")
     cluster.wait_formed()
-    cluster.stop("agent-1", "agent-2")
     cluster.restart_agents("agent-1", "agent-2")
     cluster.wait_ready()
 
@@ -89,8 +88,6 @@ def test_a_release_is_undone_and_a_drain_keeps_the_last_write(pooled_cluster):
         return result.exit_code, result.output
 
     clone = ("volume", "clone", NAME, f"staging/{NAME}", "--wait-timeout=120")
-    assert "require feature level 0.12" in run(*clone)[1]
-    cluster.until(lambda: run("cluster", "upgrade", "--finish", "--yes")[0] == 0, "the feature level is raised")
     assert f"cloned on node {node_id} from the standby" in run(*clone)[1]
     (origin,) = cluster.processes[node_id].data_dir.glob("pool/volumes/*/cloned-from")
     assert (origin.parent / "volume/rows").read_text().split()[:3] == ["1", "3", "stopped"]

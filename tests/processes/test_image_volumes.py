@@ -30,7 +30,7 @@ class Node:
 
     def __init__(self, agent, pair, daemon, client):
         self.agent, self.pair, self.daemon, self.docker = agent, pair, daemon, client
-        self.tasks, self.level, self.revision = {}, "0.4", 10
+        self.tasks, self.level, self.revision = {}, "", 10
         for coordinator in pair:
             coordinator.on_primary = self._send
 
@@ -43,6 +43,7 @@ class Node:
         return next(coordinator for coordinator in self.pair if coordinator.has_primary).stream
 
     async def boot(self, release=None):
+        self.level = "0.3" if release else "0.15"
         if self.agent.process is not None:
             await self.agent.end(signal.SIGKILL)
             await until(lambda: not any(coordinator.has_primary for coordinator in self.pair))
@@ -72,11 +73,6 @@ class Node:
         attempt = self.report(task_id).attempt
         await asyncio.to_thread(self.docker.kill, f"cloudless-{task_id}-{attempt}")
         await until(lambda: self.report(task_id).attempt > attempt and state(self.pair, task_id) == "RUNNING")
-
-    async def finish_upgrade(self, task_id):
-        self.level = "0.4"
-        self.assign()
-        await until(lambda: "--finish" not in self.report(task_id).message)
 
     def report(self, task_id):
         return newest(self.pair, task_id)
@@ -108,8 +104,7 @@ def release_0_3(tmp_path_factory):
 
 
 async def upgrade_with_data(node, release, volume=None, **fields):
-    """Let release 0.3 write a file to an anonymous volume, then replace its agent without finishing the upgrade."""
-    node.level = "0.3"
+    """Let release 0.3 write a file to an anonymous volume, then replace its agent."""
     await node.boot(release)
     await node.run("t1", volume, **fields)
     node.sh("t1", "echo committed > rows; chown 999:998 rows; chmod 640 rows; ln -s rows link")
@@ -204,29 +199,27 @@ async def test_a_compose_service_keeps_the_path_in_an_image_volume_and_reports_a
     await until(lambda: state(node.pair, "t3") == "RUNNING")
 
 
+@pytest.mark.parametrize("is_replaced", [False, True])
 @pytest.mark.parametrize("compose", [False, True])
-async def test_data_of_an_earlier_release_is_reused_and_migrated_only_after_the_upgrade(node, release_0_3, compose):
+async def test_data_of_an_earlier_release_is_migrated_when_its_task_restarts(node, release_0_3, compose, is_replaced):
     fields = {"keeps_image_volumes": True} if compose else {"volume": PARENT}
     await upgrade_with_data(node, release_0_3, **fields)
-    anonymous = node.docker_volumes()
-    await node.crash("t1")
-    await node.run("t2", **fields)
-    del node.tasks["t1"]
-    node.assign()
-    await until(lambda: [row["Names"] for row in node.daemon.containers()] == [["/cloudless-t2-1"]])
-    assert (node.sh("t2", "cat rows"), node.docker_volumes()) == ("committed\n", anonymous)
-    assert (node.image_volumes(), glob_live(node.agent.data_dir, "**/rows")) == ([], [])
-
-    await node.finish_upgrade("t2")
-    assert node.report("t2").attempt == 1
-    await node.crash("t2")
+    assert len(node.docker_volumes()) == 1
+    assert glob_live(node.agent.data_dir, "**/rows") == []
+    if is_replaced:
+        await node.run("t2", **fields)
+        del node.tasks["t1"]
+        node.assign()
+    else:
+        await node.crash("t1")
+    (task_id,) = node.tasks
     directory = node.directory(node.image_volumes()[0].id) / SUBDIRECTORY if compose else node.directory() / "data"
     assert (directory / "rows").read_text() == "committed\n"
-    assert node.sh("t2", "cat link; stat -c '%u:%g %a' rows .") == "committed\n999:998 640\n999:999 750\n"
-    assert node.report("t2").message == ""
-    await node.crash("t2")
+    assert node.sh(task_id, "cat link; stat -c '%u:%g %a' rows .") == "committed\n999:998 640\n999:999 750\n"
+    assert node.report(task_id).message == ""
+    await node.crash(task_id)
     await until(lambda: node.docker_volumes() == [])
-    assert node.sh("t2", "cat rows") == "committed\n"
+    assert node.sh(task_id, "cat rows") == "committed\n"
 
 
 async def test_data_of_a_task_that_release_0_3_had_replaced_never_reappears(node, release_0_3):
@@ -246,7 +239,6 @@ async def test_data_of_a_task_that_release_0_3_had_replaced_never_reappears(node
 async def test_a_migration_does_not_overwrite_its_destination(node, release_0_3):
     await upgrade_with_data(node, release_0_3, PARENT)
     (node.directory() / "data/rows").write_text("other\n")
-    await node.finish_upgrade("t1")
     await node.crash("t1")
     assert (node.sh("t1", "cat rows"), (node.directory() / "data/rows").read_text()) == ("committed\n", "other\n")
     assert f"because directory {node.directory()}/data on the node is not empty" in node.report("t1").message
@@ -266,14 +258,12 @@ async def test_a_migration_that_a_crash_interrupted_is_completed(node, release_0
     assert (node.directory() / "data/link").read_text() == node.sh("t1", "cat rows") == "committed\n"
 
 
-async def test_data_of_a_compose_task_that_left_before_the_upgrade_finished_becomes_a_copy(node, release_0_3):
+async def test_data_of_a_compose_task_that_left_before_its_migration_becomes_a_copy(node, release_0_3):
     await upgrade_with_data(node, release_0_3, keeps_image_volumes=True)
     node.sh("t1", "echo 15 > PG_VERSION")
     node.tasks.clear()
     node.assign()
     await until(lambda: node.daemon.containers() == [])
-    node.level = "0.4"
-    node.assign()
     await until(lambda: [held.database for held in node.image_volumes()] == ["PostgreSQL"])
     adopted = {"volume_ids": {"image-volumes": node.image_volumes()[0].id}, "agent_id": node.stream.hello.info.agent_id}
     await node.run("t2", keeps_image_volumes=True, workload_uid="u2", **adopted)
@@ -282,7 +272,6 @@ async def test_data_of_a_compose_task_that_left_before_the_upgrade_finished_beco
 
 async def test_data_is_migrated_although_the_next_image_declares_another_path(node, release_0_3):
     await upgrade_with_data(node, release_0_3, PARENT)
-    await node.finish_upgrade("t1")
     import_image(node.docker, declared="/var/lib/db")
     await node.run("t2", PARENT)
     assert (node.sh("t2", "cat rows"), node.report("t2").message) == ("committed\n", "")
@@ -310,7 +299,6 @@ async def test_other_workloads_on_a_claim_neither_take_its_unmigrated_data_nor_b
     node.assign(node.build("t4", claim, workload="backup", workload_uid="u3"))
     await until(lambda: state(node.pair, "t4") == "RUNNING")
     assert node.sh("t4", "ls; touch scratch") == ""
-    await node.finish_upgrade("t3")
     for task_id in ("t4", "t3"):
         await node.crash(task_id)
     assert (node.sh("t3", "ls"), node.report("t3").message) == ("link\nrows\n", "")
@@ -405,7 +393,6 @@ async def test_the_status_says_when_a_new_image_has_discarded_the_files_of_a_com
 
 
 async def test_a_database_in_the_named_volume_of_a_compose_service_is_reported(node):
-    node.level = "0.12"
     await node.boot()
     await node.run("t1", PARENT, keeps_image_volumes=True)
     node.sh("t1", "echo 15 > PG_VERSION")

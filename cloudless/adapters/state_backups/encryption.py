@@ -156,7 +156,7 @@ def derive_backup_key(sealing: EncryptionParams, secret: bytes | None) -> bytes:
         raise WrongKey(
             "the backup is encrypted", hint="provide the backup key with --key-file or CLOUDLESS_BACKUP_KEY_FILE"
         )
-    # Up to version 0.1, the secret was the raw content of the file without line endings.
+    # In a backup of version 0.1, the secret is the raw content of the file without line endings.
     for candidate in dict.fromkeys((_normalize_text(secret), secret.strip(b"\r\n"))):
         key = _derive(candidate, sealing)
         if hmac.compare_digest(_key_check_value(key), sealing.check):

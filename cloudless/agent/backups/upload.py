@@ -47,7 +47,7 @@ class VolumeUploader:
         self._connect = connect
 
     async def back_up(self, request: pb.BackUpVolumesRequest, progress: Progress) -> pb.BackUpVolumesResponse.Result:
-        if request.method in PRESETS or (request.dump_command and request.stream_dump):
+        if request.method in PRESETS or request.dump_command:
             return await self._stream_dump(request, progress)
         async with self._open_capture(request, progress) as capture:
             if (request.method, capture.method) == (IN_PLACE_METHOD, LIVE_METHOD):  # the pool provides snapshots
@@ -134,8 +134,6 @@ class VolumeUploader:
         volume_ids = [source.volume_id for source in request.volumes]
         report = partial(progress.update, "capturing")
         report()
-        if command := tuple(request.dump_command):
-            return self._capture.dump(volume_ids[0], command, request.dump_timeout_s, request.dump_workload, report)
         if request.method in UNSTAGED_METHODS:
             return self._capture.open_live(volume_ids, request.freeze_timeout_s)
         return self._capture.copy(volume_ids, request.freeze_timeout_s, report)

@@ -28,13 +28,11 @@ from cloudless.agent.coordinators.assignments import AssignmentGate
 from cloudless.agent.coordinators.fence_lease_file import FenceLeaseFile
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskState, VolumeFence
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.fence_lease import FenceDeadline, FenceLease, build_deadline, extend_deadline
 from cloudless.core.tasks.state_machine_types import FenceAcknowledged, FenceExpired, LocalTask
 from cloudless.core.tasks.state_transitions import is_final
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 POLL_PERIOD_S = 0.5
@@ -202,8 +200,8 @@ class FenceMonitor(FenceHooks):
             await self._write_lease(LastContact(renewed_s, self._boot_id))
 
     async def _write_lease(self, lease: LastContact) -> None:
-        """While a downgrade is possible, use the journal, because an older agent reads the lease only from there."""
-        if self._lease_file is not None and has_reached(self._gate.feature_level, feature_gates.LEASE_IN_MEMORY):
+        """Use the journal if the node has no usable tmpfs."""
+        if self._lease_file is not None:
             with suppress(OSError):
                 self._lease_file.write(lease)
                 return

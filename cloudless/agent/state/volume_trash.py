@@ -110,7 +110,7 @@ class VolumeTrash:
         saved = {entry.metadata.volume.id: entry for entry in await asyncio.to_thread(self._files.read_retention)}
         entries = [entry for entry in saved.values() if entry.purge_reason]
         for metadata in await asyncio.to_thread(self._files.read_metadata, DELETED):
-            if self._volumes.has(metadata.volume.id):  # an older agent, which ignores the trash, has used it again
+            if self._volumes.has(metadata.volume.id):  # The stored entry is stale: the volume is in use again.
                 with suppress(OSError):
                     await asyncio.to_thread(self._files.discard_metadata, metadata.volume.id)
                 continue

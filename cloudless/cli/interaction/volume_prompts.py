@@ -26,10 +26,7 @@ _UNDO = (
     "You can undo the deletion within 24 hours with `cloudless volume undelete`, unless the node runs low on "
     "disk space."
 )
-_NO_UNDO = (
-    "Undoing a deletion requires free disk space on the node, agent version 0.4 or later, and a completed cluster "
-    "upgrade (`cloudless cluster upgrade --finish`)."
-)
+_NO_UNDO = "Undoing a deletion requires free disk space on the node."
 
 
 def confirm(prompt: str, *, option: str = "--yes") -> None:

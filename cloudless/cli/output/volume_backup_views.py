@@ -114,8 +114,6 @@ def describe_test_restore(volume: pb.CoveredVolume, verified: VolumeSnapshot | N
 
 def _describe_covered(volume: pb.CoveredVolume) -> list[str]:
     line = f"  {qualified(volume.namespace, volume.name)} (to {volume.target})"
-    if not volume.method:  # an older coordinator
-        return [line]
     size = format_size(volume.size_bytes) if volume.HasField("size_bytes") else "unknown size"
     interval = f"every {format_duration(volume.verify_interval_s)}" if volume.verify_interval_s else "after each backup"
     return [f"{line}: method {volume.method}, {size}, verified {interval}", *(f"    {note}" for note in volume.notes)]

@@ -11,7 +11,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.monitoring.what_if import PLANS_PER_REPORT
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.methods.method_selection import list_volumes_in_scope
 from cloudless.core.backups.recovery.project_changes import defer_state
 from cloudless.core.backups.volumes import catalog
@@ -29,9 +29,8 @@ from cloudless.core.protection.total_loss import find_project_target
 from cloudless.core.standbys.groups import list_namespace_groups
 from cloudless.core.standbys.protection_requests import compute_max_loss_s, estimate_downtime_s
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of, record_unchanged, require_level
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.text.schedules import describe_cron
-from cloudless.core.versions import has_reached
 from cloudless.errors import TooLarge, Unavailable
 from cloudless.rpc.v1 import project_protection_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
@@ -71,8 +70,7 @@ class ProjectProtectionHandlers:
         view = self._access.view
         settings = get_namespace_settings(view, namespace)
         response.is_first_run, response.wal_window_s = not settings.protected_at_ms, settings.wal_window_s
-        response.supports_wal = has_reached(feature_level_of(view), feature_gates.WAL_STREAMING)
-        response.supports_steps = has_reached(feature_level_of(view), feature_gates.PROTECTION_STEPS)
+        response.supports_wal = response.supports_steps = True  # The 0.14 CLI tests these flags.
         profiles = await fetch_profiles(
             view, self._dialer, list_volumes_in_scope(view, namespace, ""), PROFILE_TIMEOUT_S
         )
@@ -97,7 +95,6 @@ class ProjectProtectionHandlers:
     def _decide(self, view: View, request: pb.ProtectProjectRequest) -> WriteDecision:
         namespace, now_ms = request.namespace or "default", self._access.clock.wall_ms()
         standby_plan.require_project(view, namespace)
-        require_level(view, "protected projects", feature_gates.PROJECT_PROTECTION)
         require_not_paused(view, f"protect project {namespace}")
         obstacle = standby_plan.check_cluster_size(self._count_voters())
         existing = get_namespace_settings(view, namespace)
@@ -118,7 +115,6 @@ class ProjectProtectionHandlers:
         key = keys.namespace(record.name)
         preconditions = (record_unchanged(view, key),)
         if has_more_steps:
-            require_level(view, "the steps of a first protection", feature_gates.PROTECTION_STEPS)
             put = PutRecord(key, defer_state(view, record, now_ms))
             return Change(puts=(put,), preconditions=preconditions, reason=f"start to protect project {record.name}")
         reason = f"protect project {record.name} with{'out' * (record.volume_protection is None)} standbys"
@@ -142,8 +138,7 @@ def _describe_backups(view: View, namespace: str, replicated: Sequence[str]) -> 
     target, key = find_project_target(view, namespace), catalog.find_recovery_key(view)
     names = sorted(name for group in list_namespace_groups(view, namespace) for name in group.names)
     names = [name for name in names if not standby_plan.has_disabled_backups(view, namespace, name)]
-    is_new = catalog.resolve_policy(view, namespace, "") == BackupPolicy()
-    hourly = is_new and has_reached(feature_level_of(view), feature_gates.HOURLY_BACKUPS)
+    hourly = catalog.resolve_policy(view, namespace, "") == BackupPolicy()
     schedules = {}
     for volume in list_volumes_in_scope(view, namespace, ""):
         policy = catalog.resolve_policy(view, namespace, volume.name)

@@ -17,7 +17,6 @@ from cloudless.core.standbys.evacuation_causes import (
     find_evacuation,
     has_runtime_failed,
 )
-from cloudless.core.standbys.evacuation_history import RETURN_AFTER_S, is_history_stored
 from cloudless.core.standbys.evacuations import Evacuation, plan_evacuation, record_evacuation_failure
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.volumes.volume_lookup import find_move
@@ -53,13 +52,10 @@ class EvacuationRunner:
     def __init__(self, context: StandbyContext) -> None:
         self._context = context
         self._attempts: dict[tuple[str, ...], _Attempts] = {}
-        self._return_at_s: dict[tuple[str, str, str], float] = {}
-        """Replaces the history until the feature level allows storing it. Keyed by namespace, volume and node."""
 
     def reconcile(self, groups: Sequence[VolumeGroup]) -> list[Change | None]:
         now_s, previous, changes = self._context.clock.monotonic_s(), self._attempts, []
         self._attempts = {}
-        self._return_at_s = {key: at_s for key, at_s in self._return_at_s.items() if now_s < at_s}
         for group in groups:
             if (cause := find_evacuation(self._context.view, group)) is None:
                 continue
@@ -77,21 +73,17 @@ class EvacuationRunner:
         if move or now_s < attempts.due_s:
             return None
         try:
-            return self._start_move(group, attempts, now_s)
+            return self._start_move(group, attempts)
         except Conflict as error:
             attempts.due_s = now_s + POLICIES[attempts.cause].retry_s
             return record_evacuation_failure(group, error.message)
 
-    def _start_move(self, group: VolumeGroup, attempts: _Attempts, now_s: float) -> Change | None:
-        context, volume = self._context, (group.namespace, group.names[0])
+    def _start_move(self, group: VolumeGroup, attempts: _Attempts) -> Change | None:
+        context = self._context
         evacuation = Evacuation(
             attempts.cause,
             context.clock.wall_ms(),
             failed_ids=attempts.orders,
-            left_ids=[key[2] for key in self._return_at_s if key[:2] == volume],
             final_snapshot_id=build_move_snapshot_id(context),
         )
-        change = plan_evacuation(context.view, group, evacuation)
-        if change is not None and POLICIES[attempts.cause].is_fault and not is_history_stored(context.view):
-            self._return_at_s[(*volume, group.node_id)] = now_s + RETURN_AFTER_S
-        return change
+        return plan_evacuation(context.view, group, evacuation)

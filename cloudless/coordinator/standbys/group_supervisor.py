@@ -8,7 +8,6 @@ from typing import Any
 from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
 from cloudless.coordinator.standbys.replicator import Replicator
-from cloudless.core import feature_gates
 from cloudless.core.model import SwitchKind, VolumeProtection, VolumeSwitch
 from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import (
@@ -33,9 +32,7 @@ from cloudless.core.standbys.standby_records import is_failing_over, plan_checkp
 from cloudless.core.standbys.switch_records import build_directory_id
 from cloudless.core.standbys.switch_steps import SwitchFacts
 from cloudless.core.standbys.writer_stops import plan_invalid_stop_removal, plan_writer_stop
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.volume_fencing import WaitState, find_fence_wait
 
 PROGRESS_PERIOD_S = 30.0
@@ -119,7 +116,7 @@ class GroupSupervisor:
         view, now_s = self._context.view, self._context.clock.monotonic_s()
         if find_complete_standby(view, group):
             return {"copied_bytes": 0}
-        if now_s < self._progress_due_s or not has_reached(feature_level_of(view), feature_gates.FIRST_COPY_PROGRESS):
+        if now_s < self._progress_due_s:
             return {}
         self._progress_due_s = now_s + PROGRESS_PERIOD_S
         return {"copied_bytes": self._replicator.copied_bytes}

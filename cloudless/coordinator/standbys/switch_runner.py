@@ -75,7 +75,7 @@ class SwitchRunner:
             pooled=True,
         )
         source_id = find_source_id(record, switch.snapshot_id)
-        if not needs_replay(view, switch):
+        if not needs_replay(switch):
             await storage.clone(disk, source_id, switch.snapshot_id, directory)
             return
         if stream := find_failover_stream(view, record, switch.node_id):

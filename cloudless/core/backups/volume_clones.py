@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.recovery.volume_sources import build_recovery_source, select_backup
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import estimate_missing_bytes
@@ -14,8 +14,7 @@ from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.model import RestoreSource, VolumeRecord, VolumeStandby
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.standby_choice import check_pool
-from cloudless.core.state.cluster_view import View, record_unchanged, require_level
-from cloudless.core.tasks.node_features import field_feature_of
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.names import is_claim
 from cloudless.core.volumes.standby_state import find_standby
@@ -42,7 +41,6 @@ class CloneOrder:
 
 def plan_clones(view: View, order: CloneOrder) -> Change:
     """Volumes that are used together are cloned onto one node. Raises NotFound, AlreadyExists or Conflict."""
-    require_level(view, "volume clones", feature_gates.PREVIEWS)
     remaining = {name: _get_source(view, order, name) for name in sorted(order.names)}
     changes: list[Change] = []
     free_bytes = dict(order.free_bytes)
@@ -100,8 +98,6 @@ def _check_standbys(view: View, order: CloneOrder, standbys: Sequence[VolumeStan
     node = view.nodes[standbys[0].node_id]
     if not node.schedulable:
         return f"its standby's node {node.id} is cordoned or drained"
-    if node.info is None or field_feature_of(feature_gates.PREVIEWS) not in node.info.capabilities:
-        return f"its standby's node {node.id} needs an upgrade"
     if any(is_claim(standby.name) != is_claim(order.names[standby.name]) for standby in standbys):
         return "its standby requires both names to be claims, or both to be of the form WORKLOAD.VOLUME.SLOT"
     return ""

@@ -94,7 +94,7 @@ from cloudless.core.orchestration.volumes.image_volumes import (
     needs_single_writer,
 )
 from cloudless.core.orchestration.volumes.replacement_blockers import find_volume_blocker
-from cloudless.core.orchestration.volumes.rollout_overlap import are_overlaps_guarded, must_release_database
+from cloudless.core.orchestration.volumes.rollout_overlap import must_release_database
 from cloudless.core.scheduling import (
     Placed,
     place,
@@ -321,11 +321,7 @@ class SlotReconciler(StartPlanner):
         spec, replicas = record.spec, record.spec.replicas
         has_single_writer = any(needs_single_writer(self.view, record, slot.number) for slot in (*kept, *vacant))
         exclusive = has_single_writer or is_exclusive(spec)
-        overlaps = (
-            may_overlap(spec)
-            and not has_single_writer
-            and are_overlaps_guarded(self.view, (outgoing.occupant for outgoing in outgoing_tasks))
-        )
+        overlaps = may_overlap(spec) and not has_single_writer
         rollout = without_surge(spec.rollout) if exclusive else spec.rollout
         budget = replicas + (spec.rollout if overlaps else rollout).surge_of(replicas) - self._count_toward_surge(kept)
         if chooses_order(spec):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes.catalog import is_paused, list_repositories
 from cloudless.core.backups.volumes.methods import is_captured_alone
 from cloudless.core.backups.volumes.placement import Assignment, list_assignments
@@ -17,11 +16,10 @@ from cloudless.core.backups.wal.periods import find_withdrawal, list_periods, li
 from cloudless.core.backups.wal.streams import get_archive
 from cloudless.core.model import NamespaceRecord, VolumeProfile, VolumeRecord
 from cloudless.core.protection.database_bases import explain_missing_base, list_base_risks, plan_base
-from cloudless.core.state.cluster_view import View, feature_level_of, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -62,7 +60,6 @@ def apply_wal_settings(view: View, record: NamespaceRecord, window_s: float, nam
     """Raises Conflict, InvalidSpec or NotFound."""
     if not window_s:
         return replace(record, wal_window_s=0.0, wal_volumes=())
-    require_level(view, "point-in-time restores", feature_gates.WAL_STREAMING)
     if not sources.WINDOW_RANGE_S[0] <= window_s <= sources.WINDOW_RANGE_S[1]:
         raise InvalidSpec([FieldViolation("wal_window_s", "must be between one hour and 35 days, such as --pitr 7d")])
     for name in names:
@@ -164,8 +161,6 @@ def _find_obstacle(view: View, entry: Assignment, profiles: Mapping[str, VolumeP
 def _list_databases(
     view: View, namespace: str, profiles: Mapping[str, VolumeProfile], now_ms: int
 ) -> Iterator[Assignment]:
-    if not has_reached(feature_level_of(view), feature_gates.WAL_STREAMING):
-        return
     for entry in list_assignments(view, now_ms, namespace):
         profile = profiles.get(entry.volume.id) or (entry.repository.profile if entry.repository else None)
         database = profile.database if profile is not None else entry.volume.database

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from cloudless.core import feature_gates
 from cloudless.core.model import ExecutorKind, WorkloadRecord
 from cloudless.core.model.node_condition import RUNTIME_DOWN, RUNTIME_GRACE_S, SHUTTING_DOWN, find_shutdown
 from cloudless.core.orchestration.condition_evictions import is_run_once_job, is_widespread
@@ -21,8 +20,7 @@ from cloudless.core.standbys.failover import is_automatic
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, is_stopped_for_shutdown, list_group_tasks
 from cloudless.core.standbys.pool_failures import is_serving
 from cloudless.core.standbys.standby_choice import check_disk
-from cloudless.core.state.cluster_view import Task, View, feature_level_of, find_runtime_failure
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import Task, View, find_runtime_failure
 
 
 class EvacuationCause(Enum):
@@ -107,7 +105,7 @@ def is_out_of_service(view: View, group: VolumeGroup) -> bool:
 
 def _is_leaving_for_shutdown(view: View, group: VolumeGroup) -> bool:
     """The agent stops the tasks itself, and then delays the shutdown until the move is complete."""
-    if not is_stopped_for_shutdown(view, group) or not has_reached(feature_level_of(view), feature_gates.WRITER_STOPS):
+    if not is_stopped_for_shutdown(view, group):
         return False
     standby = find_complete_standby(view, group)
     return standby is not None and not should_stay(view, group, standby.node_id)

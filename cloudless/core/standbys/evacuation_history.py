@@ -4,30 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.model import VolumeRecord
 from cloudless.core.standbys.groups import VolumeGroup
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
 
 RETURN_AFTER_S = 900.0
 """How long a group does not return to a node that it has left. Its own tasks may have caused the fault."""
 
 
-def is_history_stored(view: View) -> bool:
-    return has_reached(feature_level_of(view), feature_gates.EVACUATION_HISTORY)
-
-
-def record_departure(view: View, record: VolumeRecord, now_ms: int) -> VolumeRecord:
+def record_departure(record: VolumeRecord, now_ms: int) -> VolumeRecord:
     """Add the volume's current node to its history, and remove the expired entries."""
-    if not is_history_stored(view):
-        return record
     recent = {node_id: at_ms for node_id, at_ms in record.evacuated_at_ms.items() if is_recent(at_ms, now_ms)}
     return replace(record, evacuated_at_ms={**recent, record.node_id: now_ms})
 
 
 def list_left_nodes(group: VolumeGroup, now_ms: int) -> set[str]:
-    """Return the nodes that the group has recently left. Below `EVACUATION_HISTORY`, only failovers are recorded."""
+    """Return the nodes that the group has recently left. A stored volume may list only its failovers."""
     departures: list[tuple[str, int]] = []
     for record in group.records:
         departures += record.evacuated_at_ms.items()

@@ -37,14 +37,13 @@ from cloudless.errors import Conflict, NotFound
 class Evacuation:
     """One attempt to move a group off its node.
 
-    `failed_ids` are the targets of earlier attempts, and `left_ids` are added to the group's stored history.
+    `failed_ids` are the targets of earlier attempts.
     `final_snapshot_id` is used if the tasks have already stopped for a shutdown.
     """
 
     cause: EvacuationCause
     now_ms: int
     failed_ids: Collection[str] = ()
-    left_ids: Collection[str] = ()
     final_snapshot_id: str = ""
 
 
@@ -56,7 +55,7 @@ def plan_evacuation(view: View, group: VolumeGroup, evacuation: Evacuation) -> C
     policy = POLICIES[evacuation.cause]
     if not _is_due(view, group, evacuation.cause):
         return None
-    left_ids = list_left_nodes(group, evacuation.now_ms).union(evacuation.left_ids)
+    left_ids = list_left_nodes(group, evacuation.now_ms)
     if not policy.needs_standby:
         return _plan_move_to_any_node(view, group, evacuation, avoid=left_ids.union(evacuation.failed_ids))
     standby = find_complete_standby(view, group)
@@ -126,7 +125,7 @@ def _plan_move(view: View, group: VolumeGroup, evacuation: Evacuation, node_id: 
     change = plan_volume_move(view, group.namespace, group.names[0], node_id, order, evacuation.now_ms, {}).change
     if change is None:
         return None
-    puts = tuple(_record_cause(view, put, evacuation) for put in change.puts)
+    puts = tuple(_record_cause(put, evacuation) for put in change.puts)
     return replace(change, puts=puts, reason=f"{change.reason}, because {evacuation.cause.value}")
 
 
@@ -135,12 +134,12 @@ def _require_pool(view: View, group: VolumeGroup) -> None:
         raise Conflict(f"{group.describe()} is not in the node's pool yet; move it with `cloudless volume move`")
 
 
-def _record_cause(view: View, put: PutRecord, evacuation: Evacuation) -> PutRecord:
+def _record_cause(put: PutRecord, evacuation: Evacuation) -> PutRecord:
     record, cause = put.record, evacuation.cause
     assert isinstance(record, VolumeRecord), "expected the request for a move to change only volumes"
     move = replace(get_move(record), for_drain=cause is EvacuationCause.DRAIN)
     if cause is EvacuationCause.SHUTDOWN:
         move = replace(move, for_shutdown=True, final_snapshot_id=evacuation.final_snapshot_id)
     if POLICIES[cause].is_fault:
-        record = record_departure(view, record, evacuation.now_ms)
+        record = record_departure(record, evacuation.now_ms)
     return PutRecord(put.key, replace(record, move=move))

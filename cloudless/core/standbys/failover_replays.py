@@ -9,14 +9,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.model import SwitchPhase, VolumeRecord, VolumeSwitch
 from cloudless.core.plan import Change
 from cloudless.core.standbys.failover import PREPARATION_S
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.standbys.switch_records import build_directory_id, get_switch, write_group
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.volume_fencing import FenceWait, WaitState
 
@@ -32,11 +30,9 @@ def is_replay_due(wait: FenceWait) -> bool:
     return wait.state in (WaitState.OVER, WaitState.NEEDS_CONFIRMATION)
 
 
-def needs_replay(view: View, switch: VolumeSwitch) -> bool:
-    """Return whether the clone includes the log. An older leader would promote the clone of the phase PREPARING."""
-    if not switch.wal_stream_id:
-        return False
-    return switch.phase is SwitchPhase.STOPPING or not has_reached(feature_level_of(view), feature_gates.TRIAL_CLONES)
+def needs_replay(switch: VolumeSwitch) -> bool:
+    """Return whether the clone of the current phase includes the log."""
+    return bool(switch.wal_stream_id) and switch.phase is SwitchPhase.STOPPING
 
 
 def stop_writers(view: View, group: VolumeGroup) -> Change:

@@ -9,15 +9,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.model import RetiredStandby, SwitchKind, VolumeRecord, VolumeStandby, VolumeSwitch
 from cloudless.core.orchestration.volumes.move_requests import has_full_pool
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, find_newest_standby
 from cloudless.core.standbys.standby_choice import check_pool
 from cloudless.core.standbys.standby_records import build_current_standby, retire, write_standbys
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.moves import get_move
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -43,11 +41,11 @@ def plan_move_fallback(view: View, group: VolumeGroup) -> Change:
 
     A source that reboots swaps roles with the standby's node, so that the leader waits for it to return.
     """
-    standbys, records_bases = [], _can_record_bases(view)
+    standbys = []
     for record in group.records:
         standby, move = retire(build_current_standby(view, record)), get_move(record)
-        source = _retire_primary(record, move.final_snapshot_id, base_for=move.id if records_bases else "")
-        if records_bases and _should_swap_roles(view, group):
+        source = _retire_primary(record, move.final_snapshot_id, base_for=move.id)
+        if _should_swap_roles(view, group):
             standby = replace(standby, source_id=move.id, node_id=record.node_id, agent_id=record.agent_id)
         standbys.append(replace(standby, retired=(*map(_release, standby.retired), source)))
     return write_standbys(view, standbys, "")
@@ -56,8 +54,6 @@ def plan_move_fallback(view: View, group: VolumeGroup) -> Change:
 def retire_for_switch(view: View, record: VolumeRecord, switch: VolumeSwitch) -> VolumeStandby:
     """Retire a volume's standby. The base is that standby after a revert, and the old primary after a failover."""
     standby = build_current_standby(view, record)
-    if not _can_record_bases(view):
-        return retire(standby)
     if switch.kind is SwitchKind.REVERT:
         return retire(standby, base_for=switch.id)
     standby = retire(standby)
@@ -73,10 +69,6 @@ def plan_fallback_removal(view: View, group: VolumeGroup, node_id: str) -> Chang
     ]
     reason = f"delete the former standby of {group.describe()} on node {node_id} to free space"
     return write_standbys(view, updated, reason) if updated != existing else None
-
-
-def _can_record_bases(view: View) -> bool:
-    return has_reached(feature_level_of(view), feature_gates.STANDBY_BASES)
 
 
 def _should_swap_roles(view: View, group: VolumeGroup) -> bool:

@@ -6,14 +6,12 @@ confirm that the tasks have exited or are cut off. They are stopped only after t
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import DISK_FAILED, DISK_PRESSURE, POOL_BROKEN
 from cloudless.core.orchestration.condition_evictions import UNWRITABLE_GRACE_S, is_widespread
 from cloudless.core.standbys.evacuation_history import RETURN_AFTER_S, list_left_nodes
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby, list_group_tasks
-from cloudless.core.state.cluster_view import Task, View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitState, build_timed_wait
 
 UNAVAILABLE_GRACE_S = 45.0
@@ -23,7 +21,7 @@ UNAVAILABLE_GRACE_S = 45.0
 def find_pool_wait(view: View, group: VolumeGroup, outage: NodeOutage, now_ms: int) -> FenceWait:
     """Return the wait before the tasks on a reachable node may be stopped for an automatic failover."""
     failure = view.nodes[group.node_id].pool_failure
-    if failure is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+    if failure is None:
         return FenceWait(WaitState.DECLINED, f"node {group.node_id} is reachable")
     if not failure.unwritable_ms and any(map(is_serving, list_group_tasks(view, group))):
         return FenceWait(WaitState.DECLINED, "a task that uses the volume still works")

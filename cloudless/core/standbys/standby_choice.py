@@ -70,7 +70,7 @@ def check_pool(view: View, node_id: str, agent_id: str) -> str:
     info = view.nodes[node_id].info
     if info is None or PROTECT_VOLUMES in info.capabilities:
         return ""
-    reason = info.unable.get(PROTECT_VOLUMES, "the agent is older than version 0.10")
+    reason = info.unable.get(PROTECT_VOLUMES, "the agent has not reported this feature")
     return f"node {node_id} cannot {FEATURE_DESCRIPTIONS[PROTECT_VOLUMES]}: {reason}"
 
 

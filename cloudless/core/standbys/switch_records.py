@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.wal.failover import ReplayResult, find_failover_stream
 from cloudless.core.model import (
     SwitchKind,
@@ -21,8 +21,7 @@ from cloudless.core.standbys.evacuation_history import record_departure
 from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.standby_records import write_standbys
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
 from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
@@ -135,7 +134,7 @@ def _build_installation(view: View, volume: StoredVolume, now_ms: int) -> Instal
         failover = _add_cause(view, failover)
         record = replace(record, failovers=(*record.failovers, failover)[-FAILOVERS_MAX:])
         if not failover.node_was_offline:
-            record = record_departure(view, record, now_ms)
+            record = record_departure(record, now_ms)
     record = replace(record, switch=replace(switch, phase=SwitchPhase.COMPLETED, message=""))
     return Installation(
         replace(volume, record=record), switch.id, switch.node_id, switch.agent_id, switch.ordered_at_ms
@@ -146,7 +145,7 @@ def _add_cause(view: View, failover: VolumeFailover) -> VolumeFailover:
     """The node's own problem disappears as soon as its disk responds again or its host has rebooted."""
     node_id = failover.from_node_id
     node = view.nodes.get(node_id)
-    if node is None or not has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+    if node is None:
         return failover
     if node.pool_failure is not None:
         return replace(failover, cause=f"the disk or volume pool of {node_id} failed")

@@ -13,14 +13,12 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cloudless.core import feature_gates
 from cloudless.core.model.node_condition import find_shutdown
 from cloudless.core.model.storage.standby import UNKNOWN_AGE_MS, WriterStop
 from cloudless.core.plan import Change
 from cloudless.core.standbys.groups import VolumeGroup, find_complete_standby
 from cloudless.core.standbys.standby_records import plan_standby_update
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.writers import has_processes, list_mounting_tasks, may_write
 
@@ -63,7 +61,7 @@ def plan_writer_stop(
     view: View, group: VolumeGroup, age_s: float, next_snapshot_id: str, pool_failed_s: float = 0.0
 ) -> Change | None:
     """Record that the writers have stopped or resumed. `age_s` is the current age of the standby's snapshot."""
-    if not has_reached(feature_level_of(view), feature_gates.WRITER_STOPS) or _find_valid_stop(view, group):
+    if _find_valid_stop(view, group):
         return None
     if (attempts := _list_stopped_attempts(view, group)) is None:
         return plan_standby_update(view, group, writer_stop=None)
@@ -106,7 +104,7 @@ def _list_tokens(view: View, group: VolumeGroup) -> Sequence[Token] | None:
         return None
     tasks = list_mounting_tasks(view, group.records)
     reports = [task.observed for task in tasks if task.observed is not None]
-    if (failure := node.pool_failure) and has_reached(feature_level_of(view), feature_gates.DISK_FAILOVERS):
+    if failure := node.pool_failure:
         if failure.unwritable_ms:
             return [PoolFailureToken(failure.kind, failure.since_ms)]
         if not any(map(has_processes, tasks)):

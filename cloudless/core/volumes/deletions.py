@@ -8,12 +8,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import NodeSpec, VolumeRecord
 from cloudless.core.model.storage.volume import TrashedHostnames
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_lookup import find_copies
 
 
@@ -57,8 +56,6 @@ def dismiss_copies(view: View, namespace: str, name: str, change: Change) -> Cha
     The copies are listed by ID. A directory that is created later therefore still blocks the volume if its record is
     lost, as in a restore of the cluster state. IDs that a node no longer reports are dropped.
     """
-    if not has_reached(feature_level_of(view), feature_gates.DISMISSED_COPIES):
-        return change
     copies = find_copies(view, namespace, name)
     puts, preconditions = {put.key: put for put in change.puts}, [*change.preconditions]
     for node_id in sorted({copy.node_id for copy in copies}):

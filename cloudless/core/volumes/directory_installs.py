@@ -11,11 +11,10 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import BackupRepository, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.restore_state import has_unfinished_restore
 from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms, write_records
@@ -87,7 +86,6 @@ def _build_record(view: View, cause: Cause, installation: Installation) -> Volum
     record = volume.record
     since_ms = monotonic_timestamp_ms(view, record.namespace, record.name, volume, installation.since_ms)
     restore_part = _Part.FAILED_RESTORE if has_unfinished_restore(record) else _Part.RESTORE
-    is_choice = cause in _CHOICES and has_reached(feature_level_of(view), feature_gates.CHOSEN_DATA)
     return replace(
         record,
         id=installation.directory_id,
@@ -95,7 +93,7 @@ def _build_record(view: View, cause: Cause, installation: Installation) -> Volum
         agent_id=installation.agent_id,
         created_at_ms=since_ms,
         released_at_ms=0,
-        chosen_at_ms=record.chosen_at_ms or (since_ms if is_choice else 0),
+        chosen_at_ms=record.chosen_at_ms or (since_ms if cause in _CHOICES else 0),
         move=None,
         restore=record.restore if restore_part in parts else None,
         switch=record.switch if _Part.SWITCH in parts else None,

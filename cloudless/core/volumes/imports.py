@@ -9,14 +9,13 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import ExecutorKind, HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Node, View, require_level
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4, MOVE_VOLUMES
+from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.tasks.node_features import MOVE_VOLUMES
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import find_group, list_claimed_nodes, list_placed_volumes
-from cloudless.core.volumes.names import is_claim
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.volume_lookup import (
     find_copies,
@@ -48,14 +47,8 @@ def require_new(view: View, directory: HeldVolume) -> None:
     """Check that a volume can be imported without replacing existing data.
 
     Raises AlreadyExists if data with the same name exists and has not been released. Raises Conflict if that cannot be
-    determined or the feature level is too low.
+    determined.
     """
-    require_level(view, "volume imports", feature_gates.VOLUME_IMPORTS)
-    if not is_claim(directory.name):
-        feature = f"cannot import volume {directory.name}: imports of volumes other than volume claims"
-        require_level(
-            view, feature, feature_gates.REPLICA_VOLUME_IMPORTS, alternative="import the data as a volume claim"
-        )
     stored, full_name = (
         find_volume(view, directory.namespace, directory.name),
         qualified(directory.namespace, directory.name),
@@ -107,7 +100,7 @@ def list_candidates(view: View, directory: HeldVolume, node_id: str) -> list[str
             raise NotFound(
                 f"node {target_id} does not exist", hint="run `cloudless node list` to see the available nodes"
             )
-        if problem := _check_node(view.nodes.get(target_id), directory):
+        if problem := _check_node(view.nodes.get(target_id)):
             hint = "select a different node with --node"
             if target_id == node_id:
                 raise Conflict(f"node {target_id} {problem}", hint=hint)
@@ -117,9 +110,7 @@ def list_candidates(view: View, directory: HeldVolume, node_id: str) -> list[str
                 hint=hint,
             )
         return [target_id]
-    eligible = [
-        node for _, node in sorted(view.nodes.items()) if not _check_node(node, directory) and not node.spec.taints
-    ]
+    eligible = [node for _, node in sorted(view.nodes.items()) if not _check_node(node) and not node.spec.taints]
     if not eligible:
         raise Conflict(
             "cannot import the volume: no node is eligible; a node must be schedulable, have no taints and run its "
@@ -158,13 +149,11 @@ def record_import(view: View, directory: HeldVolume, node_id: str, agent_id: str
     )
 
 
-def _check_node(node: Node | None, directory: HeldVolume) -> str:
+def _check_node(node: Node | None) -> str:
     if node is None or node.info is None or not node.reachable:
         return "is offline"
     if not node.schedulable:
         return "is being drained" if node.spec.draining else "is cordoned"
     if MOVE_VOLUMES not in node.info.capabilities:
-        return f"cannot import volumes: {node.info.unable.get(MOVE_VOLUMES, 'the agent is older than version 0.3')}"
-    if not is_claim(directory.name) and FIELDS_OF_0_4 not in node.info.capabilities:
-        return "cannot import this volume, because agents older than version 0.4 can import only volume claims"
+        return f"cannot import volumes: {node.info.unable.get(MOVE_VOLUMES, 'the agent has not reported this feature')}"
     return ""

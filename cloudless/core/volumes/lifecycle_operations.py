@@ -144,9 +144,7 @@ def delete(
         is_current = volume_id and data.state != COPY
         hint = f"ID {data.id} is the volume's current data; run `{command}` to list its copies" if is_current else ""
         _require_unused(view, name, data.id, data.node_id, "deleted", hint)
-    change = schedule_deletion(
-        view, {data.id: data.node_id}, change, retain=not purge and trash.has_trash(view, data.node_id)
-    )
+    change = schedule_deletion(view, {data.id: data.node_id}, change, retain=not purge)
     if change.deletes:
         change = dismiss_copies(view, namespace, name, change)
     undoable = not purge and trash.is_undoable(view, data)

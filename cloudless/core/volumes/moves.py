@@ -184,7 +184,7 @@ def _check_node(view: View, node_id: str, agent_id: str, *, is_target: bool) -> 
     if node.info.agent_id != agent_id:
         return f"the data disk of node {node_id} has been replaced"
     if MOVE_VOLUMES not in node.info.capabilities:
-        reason = node.info.unable.get(MOVE_VOLUMES, "the agent is older than version 0.3")
+        reason = node.info.unable.get(MOVE_VOLUMES, "the agent has not reported this feature")
         return f"node {node_id} cannot {FEATURE_DESCRIPTIONS[MOVE_VOLUMES]}: {reason}"
     if is_target and not node.schedulable:
         return f"node {node_id} is {'being drained' if node.spec.draining else 'cordoned'}"

@@ -9,24 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import feature_gates
 from cloudless.core.model import TrashedVolume
-from cloudless.core.state.cluster_view import Node, View, feature_level_of
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4, RETAIN_VOLUMES
+from cloudless.core.state.cluster_view import Node, View
+from cloudless.core.tasks.node_features import RETAIN_VOLUMES
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.data_directory_selection import DELETED, select_data
 from cloudless.core.volumes.status import VolumeStatus
 from cloudless.errors import NotFound
-
-
-def has_trash(view: View, node_id: str) -> bool:
-    """Return whether a node supports the volume trash. Both the cluster's feature level and the agent's version must be
-    recent enough.
-    """
-    node = view.nodes.get(node_id)
-    supported = node is not None and node.info is not None and FIELDS_OF_0_4 in node.info.capabilities
-    return supported and has_reached(feature_level_of(view), feature_gates.VOLUME_TRASH)
 
 
 def is_undoable(view: View, volume: VolumeStatus) -> bool:
@@ -43,10 +32,6 @@ def explain_permanent_deletion(view: View, node_id: str) -> str:
     node = view.nodes.get(node_id)
     if node is None or node.info is None:
         return f"node {node_id} has been removed"
-    if FIELDS_OF_0_4 not in node.info.capabilities:
-        return f"the agent of node {node_id} is older than version 0.4"
-    if not has_trash(view, node_id):
-        return "the cluster's upgrade is unfinished (see `cloudless cluster upgrade --finish`)"
     return f"node {node_id} is too low on disk space to keep deleted data" if RETAIN_VOLUMES in node.info.unable else ""
 
 

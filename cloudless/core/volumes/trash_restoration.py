@@ -13,12 +13,11 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import HeldVolume, VolumeRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes import trash
 from cloudless.core.volumes.data_directory_selection import build_ambiguity_error, select_data
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
@@ -85,14 +84,6 @@ def plan_restore(view: View, request: UndeleteRequest, now_ms: int) -> Restore:
             f"cannot undelete volume {request.name}: its node {node.id} is offline",
             hint="try again when the node is online; time while its agent is stopped does not count toward "
             "the volume's 24-hour retention period",
-        )
-    if not trash.has_trash(view, node.id):
-        raise Conflict(
-            f"cannot undelete volume {request.name}: the cluster must be at feature level "
-            f"{feature_gates.VOLUME_TRASH}, and node {node.id} must run agent version {feature_gates.VOLUME_TRASH} "
-            "or later",
-            hint="to enable undeleting volumes, upgrade the node's agent and then run `cloudless cluster "
-            "upgrade --finish`",
         )
     created_at_ms = monotonic_timestamp_ms(view, namespace, new_name, find_volume(view, namespace, new_name), now_ms)
     restored = HeldVolume(
@@ -205,11 +196,6 @@ def _explain_missing(view: View, request: UndeleteRequest) -> NotFound:
     ):
         full_name = qualified(request.namespace, request.new_name)
         hint = f"a node has a copy of a volume with this name; run `cloudless volume adopt {full_name}` to use the copy"
-    elif not has_reached(feature_level_of(view), feature_gates.VOLUME_TRASH):
-        hint = (
-            "volume deletion is permanent until the cluster upgrade is complete; run `cloudless cluster upgrade "
-            "--finish` to make future deletions reversible"
-        )
     selection = " with the specified ID or node" if request.node_id or request.volume_id else ""
     return NotFound(
         f"deleted volume {request.name}{selection} was not found in namespace {request.namespace}", hint=hint

@@ -13,6 +13,7 @@ from cloudless.adapters.process import ProcessExecutor
 from cloudless.agent.backups.capture import VolumeCapture
 from cloudless.agent.backups.command_runner import CommandRequest, CommandRunner
 from cloudless.agent.backups.crash_recovery import FREEZE_JOURNAL
+from cloudless.agent.backups.dump_command import run_dump
 from cloudless.agent.backups.writers import VolumeWriters
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.journal import Journal
@@ -65,6 +66,17 @@ class Node:
         spec = spec or self.build().spec
         request = CommandRequest("default", volume_name, spec, ("sh", "-c", script), directory, **fields)
         return await CommandRunner(self.data_dir, 0, self.runner).run(request)
+
+    async def dump(self, script, timeout_s=DEADLINE_S, workload=""):
+        """Return the output of a dump command."""
+        output = bytearray()
+
+        async def write(data):
+            output.extend(data)
+
+        async with self.capture.open_dump_source("data", workload) as (target, _, _):
+            await run_dump(target, ("sh", "-c", script), timeout_s, write)
+        return bytes(output)
 
     def list_staging(self):
         return list((self.data_dir / "volumes").glob(".*"))

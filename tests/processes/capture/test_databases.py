@@ -181,8 +181,7 @@ class Workload:
         await until((self.node.data / "ready").exists)
 
     async def count_committed(self):
-        async with self.node.capture.dump("data", ("sh", "-c", self.database.count)) as capture:
-            return parse_count((capture.volumes["data"].path / "dump").read_text())
+        return parse_count((await self.node.dump(self.database.count)).decode())
 
     async def back_up_and_restore(self, capturing):
         async with capturing as capture:
@@ -257,9 +256,10 @@ async def test_a_dump_is_restored_and_the_check_detects_damage(tmp_path, node, d
     workload = Workload(node, database, tmp_path)
     await workload.start()
     committed = await workload.count_committed()
-    _, dump = await workload.back_up_and_restore(node.capture.dump("data", ("sh", "-c", workload.scripts["dump"])))
+    dump = tmp_path / "dump"
+    dump.write_bytes(await node.dump(workload.scripts["dump"]))
     volume = node.volumes.start_copy("new")
-    result = await node.run_command(workload.scripts["restore"], volume, workload.spec, stdin=dump / "dump")
+    result = await node.run_command(workload.scripts["restore"], volume, workload.spec, stdin=dump)
     result.require_success("restore command")
     assert await workload.check(volume) >= committed
 

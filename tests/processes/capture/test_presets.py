@@ -135,8 +135,7 @@ async def start_database(node, database):
 
 
 async def run_in_task(node, script):
-    async with node.capture.dump("data", ("sh", "-c", script)) as capture:
-        return (capture.volumes["data"].path / "dump").read_text()
+    return (await node.dump(script)).decode()
 
 
 async def check_preset(node, database):

@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from cloudless.adapters.restic.repository import Repository
+from cloudless.core.backups.volumes.snapshot_tags import SnapshotTags, format_tags
 from cloudless.errors import BackupError, BackupVerificationFailed, CorruptBackup, InsufficientDiskSpace
 from tests.processes.capture.backup_client import BackupClient
 from tests.processes.capture.node import mounted_filesystem, running_node
@@ -39,7 +40,7 @@ async def client(tmp_path):
 
 
 def dump(client, script):
-    return client.back_up(dump_command=("sh", "-c", script), stream_dump=True)
+    return client.back_up(dump_command=("sh", "-c", script))
 
 
 async def test_a_dump_that_is_larger_than_the_disk_is_saved_verified_and_loaded(client, tmp_path):
@@ -66,6 +67,18 @@ async def test_a_small_dump_is_a_file_that_can_be_read_twice(client):
     command = ("sh", "-c", "cat /dev/stdin /dev/stdin >/mnt/table")
     assert (await client.restore(snapshot_id, restore_command=command) / "table").read_text() == "rows\nrows\n"
     assert (await client.restore(snapshot_id, "file") / "dump").read_text() == "rows\n"
+
+
+@pytest.mark.parametrize("size_bytes", [5, LARGE_BYTES], ids=["as a file", "as a stream"])
+async def test_a_stored_dump_that_was_not_streamed_is_loaded(client, tmp_path, size_bytes):
+    directory = tmp_path / "volume"
+    directory.mkdir()
+    (directory / "dump").write_bytes(b"x" * size_bytes)
+    sizes = {"file_count": 1, "size_bytes": size_bytes, "disk_bytes": size_bytes}
+    tags = SnapshotTags(volume_name="web.data", run_id="r1", method="dump", captured_at_ms=1, **sizes)
+    snapshot = await client.repository.back_up(directory, format_tags(tags))
+    restored = await client.restore(snapshot.id, restore_command=("sh", "-c", "wc -c >/mnt/size"))
+    assert int((restored / "size").read_text()) == size_bytes
 
 
 async def test_a_killed_or_empty_dump_leaves_no_snapshot_and_no_lock(client, tmp_path):

@@ -218,11 +218,10 @@ async def test_the_end_of_a_log_becomes_restorable_when_a_failed_scan_is_repeate
     assert not log.spool.exists()
 
 
-@pytest.mark.parametrize(("level", "has_new_leader"), [("0.13", False), ("0.14", True)])
-async def test_a_scan_that_fails_for_a_day_is_a_gap(log, monkeypatch, level, has_new_leader):
-    log.stage.cluster.put(keys.CLUSTER, replace(log.context.view.cluster, feature_level=level))
+@pytest.mark.parametrize("has_new_leader", [False, True])
+async def test_a_scan_that_fails_for_a_day_is_a_gap(log, monkeypatch, has_new_leader):
     await end_with_failed_scan(log, monkeypatch)
-    assert bool(log.context.record.wal.streams[0].scan_failing_since_ms) == (level == "0.14")
+    assert log.context.record.wal.streams[0].scan_failing_since_ms
     log.now_ms += 23 * HOUR_MS
     if has_new_leader:
         log.archiver = archiver.Archiver(log.context, log.keeper)

@@ -39,7 +39,6 @@ class FencedAgent(Agent):
     def __init__(self, directory, machine, journal, boot_id):
         super().__init__(directory, machine, journal)
         gate = self.gate = AssignmentGate(journal.head, journal, "n1")
-        gate.feature_level = "0.14"
         self.lease_file = FenceLeaseFile(directory / "run" / "key")
         self.fences = FenceMonitor(gate, self.runner, CLOCK, boot_id, self._send_deadlines, self.lease_file)
         self.runner.fences = self.fences
@@ -130,15 +129,14 @@ async def test_a_renewal_does_not_extend_the_deadline_of_an_expired_attempt(tmp_
         assert agent.deadlines == expired
 
 
-@pytest.mark.parametrize("cause", ["", "feature level", "no tmpfs"])
+@pytest.mark.parametrize("has_tmpfs", [True, False])
 @virtually
-async def test_a_short_restart_of_the_agent_stops_nothing(tmp_path, cause):
-    if cause == "no tmpfs":
+async def test_a_short_restart_of_the_agent_stops_nothing(tmp_path, has_tmpfs):
+    if not has_tmpfs:
         (tmp_path / "run").touch()
     async with run_agent(tmp_path) as first:
-        first.gate.feature_level = "0.13" if cause == "feature level" else "0.14"
         await first.stay_in_contact(60)
-        assert bool(first.journal.head.fence_lease.boot_id) is bool(cause)
+        assert bool(first.journal.head.fence_lease.boot_id) is not has_tmpfs
     async with run_agent(tmp_path, previous=first) as agent:
         await CLOCK.sleep(10)
         agent.assign(DB)

@@ -35,10 +35,6 @@ def test_no_wait_leaves_the_dump_untested(coordinator):
     assert "has not been tested yet" in result.stderr
 
 
-def test_a_coordinator_that_ignores_the_method_is_reported(coordinator):
-    assert "has ignored the method" in run_enable(coordinator, "--method", "live").stderr
-
-
 @pytest.mark.parametrize(
     ("repository", "message", "fails"),
     [

@@ -125,6 +125,8 @@ def test_a_name_that_is_not_there_does_not_keep_the_others_from_being_done(coord
     coordinator.answer(method, answer)
     coordinator.answer(rpc_catalog.GET_TASK, workload_pb2.GetTaskResponse())
     coordinator.answer(rpc_catalog.GET_VOLUME, volume_pb2.GetVolumeResponse())
+    for listing in (rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUME_BACKUPS):
+        coordinator.answer(listing, listing.response())
     ended = run(*words, "a1", "gone1", "b2", "gone2", "c3")
     assert ended.exit_code == 4
     assert [line.partition(" ")[0].rpartition("/")[2] for line in ended.stdout.splitlines()] == ["a1", "b2", "c3"]

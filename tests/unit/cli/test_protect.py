@@ -138,7 +138,7 @@ def test_dependents_restart_only_after_their_dependency_is_ready(cluster):
 @pytest.mark.parametrize("has_standby", [True, False])
 def test_a_first_run_starts_streaming_with_the_conversion_and_finishes_last(cluster, has_standby):
     plan = cluster.responses["PROTECT_PROJECT"]
-    plan.MergeFrom(type(plan)(is_first_run=True, supports_steps=True, supports_wal=True, databases=[{"volume": "db"}]))
+    plan.MergeFrom(type(plan)(is_first_run=True, databases=[{"volume": "db"}]))
     plan.standbys[0].action = "protect" if has_standby else "skip"
     requests = []
 
@@ -307,7 +307,7 @@ def test_the_output_has_the_schedule_and_ends_with_the_recovery_command(cluster)
 def test_streaming_starts_only_with_the_first_run_or_on_request(cluster, is_first_run, flags, window_s):
     databases = [{"volume": "db", "backup_notes": ["It pauses."]}, {"volume": "other", "obstacle": "fsync is off"}]
     cluster.responses["PROTECT_PROJECT"] = project_protection_pb2.ProtectProjectResponse(
-        databases=databases, is_first_run=is_first_run, supports_wal=True
+        databases=databases, is_first_run=is_first_run
     )
     result = protect(cluster, "--yes", *flags)
     request = cluster.written["PROTECT_PROJECT"]
@@ -416,11 +416,6 @@ def test_the_brief_result_has_every_reason_for_a_result_other_than_yes(shop, sur
     add_outcome(shop, "host", "Loss of h4", findings, ("h4",))
     text = " ".join(protect(shop, "-y").stdout.split())
     assert f"{survives} Loss of h4 the first reason the second reason Not protected:" in text
-
-
-def test_all_details_of_a_failure_are_shown_if_an_older_coordinator_does_not_count_the_reasons(shop):
-    add_outcome(shop, "host", "Loss of h4", [("no", "a reason"), ("yes", "a detail")], ("h4",)).reason_count = 0
-    assert "no Loss of h4 a reason a detail" in " ".join(protect(shop, "-y").stdout.split())
 
 
 def test_verbose_prints_the_plan_of_a_dry_run_and_the_summary_of_a_check(shop):

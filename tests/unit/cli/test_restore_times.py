@@ -62,7 +62,6 @@ def test_an_unattended_restore_in_place_requires_a_zone(coordinator, run, text, 
     ],
 )
 def test_other_unattended_commands_use_utc_and_print_both_times(coordinator, run, monkeypatch, line, method):
-    monkeypatch.setattr("cloudless.client.operations.backups.volumes.clones.require_time_support", lambda *_: None)
     answer(coordinator, rpc.LIST_VOLUMES)
     result = run(f"{line} --at '2026-03-01 14:05'")
     assert "2026-03-01 14:05:59 UTC, which is 2026-03-01 15:05:59 CET" in result.stderr

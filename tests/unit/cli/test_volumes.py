@@ -144,6 +144,7 @@ def test_who_empties_or_removes_a_node_is_told_which_tasks_wait_for_its_disk(coo
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse(bound_tasks=[bound]))
     coordinator.answer(rpc_catalog.GET_NODE, node_pb2.GetNodeResponse())
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[DATA]))
+    coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, ListVolumeBackupsResponse())
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
     drained = run(coordinator, "node", "drain", "agent-1", "--deadline", "10s", "--wait")
     assert "task db-a will be stopped when the drain deadline expires and will not be rescheduled" in drained.stderr
@@ -175,6 +176,7 @@ def test_removing_a_node_names_its_backups_and_its_restorable_volumes(coordinato
 def test_the_user_is_prompted_before_a_node_with_data_is_removed(coordinator, monkeypatch, terminal, words, code):
     monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: terminal)
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[DATA]))
+    coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, ListVolumeBackupsResponse())
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
     assert run(coordinator, "node", "remove", "agent-1", *words).exit_code == code
     assert any(isinstance(request, node_pb2.RemoveNodeRequest) for request in coordinator.requests) == (code == 0)

@@ -2,7 +2,7 @@
 
 A dump is plain SQL after a header of comments. The header holds everything that a restore needs to know about the
 server, because the restore script has no access to the workload's secrets, configuration files or command line.
-Dumps are stored in targets: a restore script must keep reading the headers of all earlier releases.
+Dumps are stored in targets: a restore script must keep reading every header that was ever written.
 """
 
 from __future__ import annotations

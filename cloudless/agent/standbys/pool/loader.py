@@ -17,11 +17,9 @@ from cloudless.agent.state.pool_layout import has_pool
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core import feature_gates
 from cloudless.core.model import NodeCondition, TaskDesired
 from cloudless.core.model.node_condition import POOL_BROKEN, POOL_FULL
 from cloudless.core.tasks.node_features import PROTECT_VOLUMES
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock
 
 SUPPORT_RETRY_S = 15.0
@@ -49,13 +47,11 @@ class PoolLoader:
         """Set as soon as the node has a pool."""
         self._admitted_task_ids: set[str] = set()
         self._support_fault = ""
-        self._has_feature_level = False
         pool = VolumePool(data_dir, reserve_mb, self.used.set)
         converter = VolumeConverter(pool, volumes, runner, self._admitted_task_ids, clock)
         self._pooled = PooledVolumes(pool, volumes, converter, images)
         self._monitor = PoolMonitor(pool, clock, on_change)
         self._scrubber = PoolScrubber(data_dir, clock, on_change)
-        self._may_scrub = False
 
     def load(self) -> PooledVolumes:
         return self._pooled
@@ -71,15 +67,10 @@ class PoolLoader:
         await asyncio.gather(self._wait_for_support(), self._maintain())
 
     def set_feature_level(self, level: str) -> None:
-        self._may_scrub = has_reached(level, feature_gates.POOL_SCRUBS)
-        if not self._has_feature_level and has_reached(level, feature_gates.STANDBYS):
-            self._has_feature_level = True
-            self._on_change()
+        pass
 
     def describe_features(self) -> dict[str, str]:
         """Map the pool's node feature to the reason why it is unavailable, or to ""."""
-        if not self._has_feature_level and not self.used.is_set():
-            return {}
         return {PROTECT_VOLUMES: "the volume pool is unavailable" if self.is_broken else self._support_fault}
 
     def list_conditions(self) -> list[NodeCondition]:
@@ -106,7 +97,7 @@ class PoolLoader:
 
     async def _maintain(self) -> None:
         await self.used.wait()
-        scrubs = self._scrubber.run(lambda: self._may_scrub and self._monitor.condition is None)
+        scrubs = self._scrubber.run(lambda: self._monitor.condition is None)
         await asyncio.gather(self._monitor.run(), self._pooled.converter.run(), scrubs)
 
     async def _wait_for_support(self) -> None:

@@ -8,6 +8,7 @@
     not covered                                      the slot's image volume (`core.volumes.image_volumes`)
     not covered, in a one-off command                an anonymous Docker volume, until the task is replaced
 
-Earlier releases stored all three in anonymous Docker volumes. The agent records those volumes (`docker_volume_ledger`)
-and keeps mounting them (`mounts`). From feature level 0.4 on, it moves their data before the next start (`migration`).
+An existing container may have the data of any of these paths in an anonymous Docker volume. The agent records those
+volumes (`docker_volume_ledger`), and moves their data before the next start (`migration`). If that fails, it mounts the
+Docker volume again (`mounts`).
 """

@@ -14,10 +14,8 @@ from weakref import WeakValueDictionary
 from cloudless.adapters.docker.storage.image_volumes import AnonymousVolumes
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, Ledger, Phase
 from cloudless.agent.tasks.image_volumes.local_volume_store import ImageVolumeStore
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskObserved, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, ExecutorError
 
 PATHS_MAX = 32
@@ -28,7 +26,7 @@ PATHS_MAX = 32
 class ImageVolumeState:
     """The state that the modules of this package share.
 
-    `docker` is None until the engine has responded. `feature_level` is "" until a coordinator has sent it.
+    `docker` is None until the engine has responded.
     `declared_paths` maps the IDs of the tasks that keep image volumes to the `VOLUME` paths of their images.
     """
 
@@ -36,16 +34,8 @@ class ImageVolumeState:
     store: ImageVolumeStore
     list_tasks: Callable[[], Mapping[str, LocalTask]]
     docker: AnonymousVolumes | None = None
-    feature_level: str = ""
     declared_paths: dict[str, tuple[str, ...]] = field(default_factory=dict)
     _locks: WeakValueDictionary[Hashable, asyncio.Lock] = field(default_factory=WeakValueDictionary)
-
-    @property
-    def may_migrate(self) -> bool:
-        """Return whether the agent is allowed to move data out of anonymous Docker volumes. This is true once the
-        cluster upgrade is finished, because no earlier release will need the Docker volumes again.
-        """
-        return has_reached(self.feature_level, feature_gates.IMAGE_VOLUMES)
 
     def lock(self, key: Hashable) -> asyncio.Lock:
         """Return the asyncio lock for `key`, which identifies either a replica slot or the destination volume of a data
@@ -122,12 +112,7 @@ class ImageVolumeState:
         location = f"the data in {entry.path} is still stored in Docker volume {entry.short_name} on this node"
         if entry.fault:
             return f"{location} because {entry.fault}"
-        if self.may_migrate:
-            return f"{location}. Restart the task to migrate the data to a persistent volume"
-        return (
-            f"{location}. To migrate the data to a persistent volume, run `cloudless cluster upgrade --finish` and "
-            "then restart the task"
-        )
+        return f"{location}. Restart the task to migrate the data to a persistent volume"
 
 
 def _describe_ephemeral(paths: tuple[str, ...]) -> str:

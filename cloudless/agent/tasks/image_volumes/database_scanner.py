@@ -2,26 +2,19 @@
 
 A task whose image volume contains a database or other data is not started on another node. The other volumes of
 tasks are scanned too, because the leader does not downgrade a database when it rolls back a release.
-
-That scan and the detection of other data require feature level 0.12. An agent sends its first report before it receives
-the feature level, so a marker file records that the level was reached.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
 from cloudless.adapters.host.database_detection import ENTRIES_MAX, find_databases
-from cloudless.adapters.host.durable_files import write_durably
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_detection import contains_data
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
-from cloudless.core import feature_gates
-from cloudless.core.versions import has_reached
 
 INTERVAL_SHARE = 0.25
 INTERVAL_MAX_S = 120.0
@@ -40,43 +33,24 @@ class DatabaseScanner:
         self._volumes = volumes
         self._times_s: dict[str, tuple[float, float]] = {}
         """Maps each volume ID to the time when a task last started with the volume and the time of the next scan."""
-        self._has_marker: bool | None = None
 
     async def scan(self) -> None:
         """Search for database files in the volumes that store the `VOLUME` paths of container images. A volume is
         skipped until its scan interval has elapsed. Other data is detected in every call, because a drain must not
         leave it behind.
         """
-        has_level = await self._check_feature_level()
         store, now_s = self._state.store, asyncio.get_running_loop().time()
         known = {volume_id: times for volume_id, times in self._times_s.items() if volume_id not in store.opened}
-        volume_ids = (*store.list_ids(), *(self._list_mounted_ids() if has_level else ()))
+        volume_ids = (*store.list_ids(), *self._list_mounted_ids())
         self._times_s = {volume_id: known.get(volume_id, (now_s, now_s)) for volume_id in volume_ids}
         store.opened.clear()
-        for volume_id in self._list_empty_ids() if has_level else ():
+        for volume_id in self._list_empty_ids():
             await self._detect_data(volume_id)
         for volume_id, (started_s, due_s) in list(self._times_s.items()):
             if due_s <= now_s:
                 database = await self._inspect(volume_id)
                 self._volumes.set_database(volume_id, database)
                 self._times_s[volume_id] = started_s, now_s + min(INTERVAL_MAX_S, (now_s - started_s) * INTERVAL_SHARE)
-
-    async def _check_feature_level(self) -> bool:
-        """Return whether the cluster has reached `IMAGE_VOLUME_WAIT`, and keep the marker file current."""
-        marker = self._state.store.level_marker
-        if self._has_marker is None:
-            self._has_marker = await asyncio.to_thread(os.path.exists, marker)
-        if not self._state.feature_level:
-            return self._has_marker
-        has_level = has_reached(self._state.feature_level, feature_gates.IMAGE_VOLUME_WAIT)
-        if has_level != self._has_marker and self._volumes.volumes:
-            with suppress(OSError):  # The next scan retries.
-                if has_level:
-                    await asyncio.to_thread(write_durably, marker, "")
-                else:  # The cluster was restored from an earlier backup.
-                    await asyncio.to_thread(marker.unlink, missing_ok=True)
-                self._has_marker = has_level
-        return has_level
 
     def _list_empty_ids(self) -> list[str]:
         image_ids = set(self._state.store.list_ids())

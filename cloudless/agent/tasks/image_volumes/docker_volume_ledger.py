@@ -5,7 +5,7 @@
     <data>/docker-volumes/<name>.json    one entry per Docker volume
 
 Docker links an anonymous volume to a task only through a container. The ledger keeps that link after the container is
-removed. Earlier releases ignore the directory, so it is written at every feature level.
+removed.
 """
 
 from __future__ import annotations

@@ -29,7 +29,6 @@ class ImageVolumeStore:
         self._data_dir = data_dir
         self._volumes = volumes
         self.opened: set[str] = set()
-        self.level_marker = data_dir / "volume-data-detection"
 
     def path_of(self, volume_id: str) -> Path:
         """Return the directory of a volume."""

@@ -18,7 +18,7 @@ from cloudless.adapters.host.safe_paths import open_beneath
 from cloudless.agent.tasks.image_volumes import docker_volume_selection
 from cloudless.agent.tasks.image_volumes.concurrent_write_checks import WriterChecks
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
-from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, Phase, get_destination_key, slot_key_of
+from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, get_destination_key, slot_key_of
 from cloudless.agent.tasks.image_volumes.migration import Destination, fill_from_image, migrate
 from cloudless.core.model import ExecutorKind, TaskDesired, Volume
 from cloudless.core.tasks.image_volume_paths import Cover, find_enclosing_mount, is_mounted
@@ -173,8 +173,7 @@ class ImageVolumeMounts:
 
     async def _mount_separately(self, start: _StartContext, path: str, cover: Cover) -> None:
         """Mount a separate anonymous Docker volume at `path` instead of using the volume that is mounted at a parent
-        directory. Earlier cloudless releases did this for every `VOLUME` path. This is needed until the shared data has
-        been migrated.
+        directory. This is needed until the shared data has been migrated.
         """
         if cover.is_exact:
             return
@@ -187,7 +186,7 @@ class ImageVolumeMounts:
     async def _mount_uncovered(self, start: _StartContext, path: str) -> None:
         task, store = start.task, self.state.store
         unassigned = docker_volume_selection.find_own_entry(self.state.ledger.entries, task, path, "")
-        if not store.find(task) and not (task.keeps_image_volumes and self.state.may_migrate):
+        if not store.find(task) and not task.keeps_image_volumes:
             if unassigned is not None:
                 await self._mount_entry(start, unassigned, "")
             return  # without an entry, Docker creates an anonymous volume, which is recorded after the start
@@ -223,7 +222,7 @@ class ImageVolumeMounts:
         await self._writer_checks.require_exclusive_access(task, entry.path, directory, owner_id=entry.task_id)
         entry = ledger.put(docker_volume_selection.transfer_entry(entry, task, start.request.attempt, key))
         await ledger.flush()
-        if destination is not None and (self.state.may_migrate or entry.phase is Phase.INSTALLING):
+        if destination is not None:
             self._notify(task.id, start.request.attempt, f"moving the data in {entry.path} to a persistent volume")
             try:
                 if await migrate(start.docker, ledger, entry, destination, self._reserve_bytes):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 
 from loguru import logger
@@ -30,24 +29,15 @@ class ImageVolumeReconciler:
         self._report_again = report_again
         self._reported: set[Entry] = set()
         self._fault = ""
-        self._due = asyncio.Event()
 
     def set_feature_level(self, level: str) -> None:
-        """Store the cluster's feature level. The agent receives it together with the task assignments."""
-        if level != self._state.feature_level:
-            self._state.feature_level = level
-            self._reported.clear()  # the reports of tasks depend on the level
-            self._state.declared_paths.clear()
-            self._due.set()
+        pass
 
     async def run(self) -> None:
-        """Call `reconcile` in a loop until canceled, waiting up to `PERIOD_S` seconds between calls."""
+        """Call `reconcile` in a loop until canceled, waiting `PERIOD_S` seconds between calls."""
         while True:
-            self._due.clear()
             await self.reconcile()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(PERIOD_S):
-                    await self._due.wait()
+            await asyncio.sleep(PERIOD_S)
 
     async def reconcile(self) -> None:
         """Choose migration destinations, scan for databases, detect `VOLUME` paths, and remove unneeded Docker volumes.
@@ -100,7 +90,7 @@ class ImageVolumeReconciler:
         task = state.list_tasks().get(entry.task_id)
         if task is not None and needs_image_volume(task.desired, entry.path):
             entry = state.ledger.put(replace(entry, survives_updates=True))
-        if entry.survives_updates and state.may_migrate:
+        if entry.survives_updates:
             volume_id = await (state.store.open(task.desired) if task is not None else state.store.open_for(entry))
             state.ledger.put(replace(entry, destination=volume_id))
 

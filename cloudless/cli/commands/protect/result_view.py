@@ -52,10 +52,9 @@ def _format_brief_summary(summary: CheckProtectionResponse) -> Iterator[str]:
 
 
 def _list_reasons(failure: FailureOutcome) -> tuple[str, ...]:
-    """An older coordinator does not count the reasons, so any of its details can be one."""
     if failure.survives == YES:
         return ()
-    return tuple(failure.details[: failure.reason_count or None])
+    return tuple(failure.details[: failure.reason_count])
 
 
 def _join_titles(failures: list[FailureOutcome]) -> str:

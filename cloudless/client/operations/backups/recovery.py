@@ -11,7 +11,7 @@ from cloudless.client.transport.sync_client import Client
 from cloudless.core.backups.volumes.targets import TargetCredentials
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.errors import CommitUncertain, MethodNotAllowed, Unavailable
+from cloudless.errors import CommitUncertain, Unavailable
 from cloudless.rpc.v1 import recovery_pb2 as pb
 from cloudless.rpc.v1 import volume_backup_pb2
 
@@ -55,7 +55,4 @@ def _follow_recovery(client: Client, request: pb.CompleteRecoveryRequest) -> pb.
 
 def resume_automation(client: Client) -> bool:
     """Resume backups, schedules, heartbeats and DNS updates. Return whether they were paused."""
-    try:
-        return client.call(RESUME_AUTOMATION, pb.ResumeAutomationRequest()).was_paused
-    except MethodNotAllowed:  # Coordinators before version 0.9 never pause.
-        return False
+    return client.call(RESUME_AUTOMATION, pb.ResumeAutomationRequest()).was_paused

@@ -8,7 +8,6 @@ copies, so they are acknowledged last, and an interrupted cleanup can be repeate
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from cloudless.client.operations.nodes import list_nodes
@@ -38,7 +37,7 @@ def plan_cleanup(client: Client, namespace: str, *, keep_copies: bool = False) -
     offline = {node.id for node in list_nodes(client) if node.phase == "OFFLINE"}
     copies = [volume for volume in listed if volume.state == "COPY" and not keep_copies]
     failed_over = [volume for volume in listed if volume.failovers]
-    unready = _list_unready(client, namespace) if copies and failed_over else ()
+    unready = check_protection(client, namespace, skip_hosts=True).unready_workloads if copies and failed_over else ()
     for volume in failed_over:
         # An acknowledgment also applies to the volumes that failed over together with this one.
         group = (other for other in failed_over if _list_failovers(other) & _list_failovers(volume))
@@ -62,12 +61,6 @@ def clean_up(client: Client, plan: CleanupPlan) -> None:
         report(f"volume {copy.name}: {describe_deletion(copy, delete_volume(client, copy))}")
     for volume in plan.volumes:
         acknowledge_failover(client, plan.namespace, volume.name)
-
-
-def _list_unready(client: Client, namespace: str) -> Sequence[str]:
-    with suppress(Conflict):  # Coordinators before 0.12 do not report this.
-        return check_protection(client, namespace, skip_hosts=True).unready_workloads
-    return ()
 
 
 def _identify(plan: CleanupPlan) -> set[tuple[str, str, bool]]:

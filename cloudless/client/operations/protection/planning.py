@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Sequence
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from cloudless.client.operations.backups.volumes.targets import find_project_target, list_targets
@@ -12,7 +11,6 @@ from cloudless.client.operations.protection.destination import DestinationPlan, 
 from cloudless.client.operations.volumes.volume_paths import resolve_project_volume
 from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.backups.volumes.targets import parse_url
 from cloudless.core.compose.names import to_object_name
@@ -62,8 +60,7 @@ def plan_project(
     request = pb.ProtectProjectRequest(
         namespace=namespace, exclude=names, standbys_declined=declined, wal_window_s=wal_window_s, dry_run=True
     )
-    with _explain_old_coordinator():
-        proposal = client.call(rpc.PROTECT_PROJECT, request)
+    proposal = client.call(rpc.PROTECT_PROJECT, request)
     name = to_object_name(namespace, NAME_LENGTH_MAX)
     target, url = _select_target(client, name, backup_url, s3_endpoint) if backup_url else (proposal.target, "")
     if not target:
@@ -88,9 +85,8 @@ def plan_project(
 def check_protection(
     client: Client, namespace: str, *, skip_hosts: bool = False, read: ReadOptions | None = None
 ) -> pb.CheckProtectionResponse:
-    with _explain_old_coordinator():
-        request = pb.CheckProtectionRequest(read=read, namespace=namespace, skip_hosts=skip_hosts)
-        return client.call(rpc.CHECK_PROTECTION, request)
+    request = pb.CheckProtectionRequest(read=read, namespace=namespace, skip_hosts=skip_hosts)
+    return client.call(rpc.CHECK_PROTECTION, request)
 
 
 def _select_wal_window_s(
@@ -100,8 +96,6 @@ def _select_wal_window_s(
     if requested_s is None:
         window_s = proposal.wal_window_s or DEFAULT_WAL_WINDOW_S  # An interrupted first run may have stored one.
         return window_s if proposal.is_first_run and proposal.databases else None
-    if requested_s and not proposal.supports_wal:
-        raise Conflict("--pitr requires version 0.13", hint="run `cloudless upgrade`")
     if requested_s and not proposal.databases:
         raise Conflict(
             f"--pitr requires PostgreSQL, but none was found in the volumes of project {namespace}",
@@ -127,7 +121,3 @@ def _warn_about_empty_history(client: Client, namespace: str, url: str) -> None:
             f"{url} starts an empty history, and the existing backups stay in {existing.url}; to move them instead, "
             "see `cloudless backup target move --help`"
         )
-
-
-def _explain_old_coordinator() -> AbstractContextManager[None]:
-    return require_version("0.12", "manage the protection of a project", Conflict)

@@ -45,7 +45,7 @@ def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None
 def _run_steps(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     namespace, standbys = plan.namespace, [other for other in plan.proposal.standbys if other.action != "skip"]
     is_streamed = any(database.is_streamed for database in plan.proposal.databases)
-    is_first = plan.proposal.is_first_run and plan.proposal.supports_steps
+    is_first = plan.proposal.is_first_run
     if is_first:
         # A database whose volume is about to move starts streaming afterward, so that it needs only one stream.
         _store_settings(client, plan, no_standbys=True, has_more_steps=True, with_wal=not _list_wal_stages(plan))

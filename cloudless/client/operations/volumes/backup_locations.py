@@ -16,7 +16,7 @@ def has_backup_elsewhere(volume: PersistentVolume) -> bool:
 
 
 def list_backups_on_node(client: Client, node_id: str) -> list[str]:
-    """Return the names of the volumes whose backups a node stores. Coordinators older than 0.9 have no backups."""
+    """Return the names of the volumes whose backups a node stores."""
     try:
         listed = client.call(LIST_VOLUME_BACKUPS, ListVolumeBackupsRequest()).repositories
     except UserError:

@@ -10,7 +10,7 @@ from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.rpc_catalog import GET_VOLUME, INSPECT_VOLUMES, LIST_VOLUMES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.folder_names import is_folder_name
-from cloudless.core.volumes.data_directory_selection import COPY, DELETED, build_ambiguity_error, select_data
+from cloudless.core.volumes.data_directory_selection import COPY, build_ambiguity_error, select_data
 from cloudless.errors import CloudlessError, NotFound, UserError
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.volume_pb2 import (
@@ -83,8 +83,7 @@ def find_data(
 
 def list_deleted(client: Client, namespace: str = "", *, read: ReadOptions | None = None) -> list[PersistentVolume]:
     """Return the deleted volumes of a namespace, or of all namespaces if `namespace` is empty."""
-    volumes = client.call(LIST_VOLUMES, ListVolumesRequest(read=read, namespace=namespace, deleted=True)).volumes
-    return [volume for volume in volumes if volume.state == DELETED]  # a 0.3 coordinator ignores `deleted`
+    return list(client.call(LIST_VOLUMES, ListVolumesRequest(read=read, namespace=namespace, deleted=True)).volumes)
 
 
 def list_volumes_on_node(client: Client, node_id: str) -> list[PersistentVolume]:
@@ -117,7 +116,7 @@ def inspect_volumes(client: Client, volumes: Sequence[PersistentVolume]) -> list
     details: dict[tuple[str, str], VolumeDetails] = {}
     for namespace in sorted({volume.namespace for volume in volumes if volume.id}):
         ids = [volume.id for volume in volumes if volume.namespace == namespace and volume.id]
-        with suppress(CloudlessError):  # coordinators older than 0.4 do not implement the method
+        with suppress(CloudlessError):
             response = client.call(INSPECT_VOLUMES, InspectVolumesRequest(namespace=namespace, ids=ids))
             details |= {(detail.node_id, detail.id): detail for detail in response.volumes}
     return [details.get((volume.node_id, volume.id), VolumeDetails()) for volume in volumes]

@@ -8,7 +8,7 @@ from cloudless.client.operations.volumes.volume_lookup import get_volume
 from cloudless.client.progress import warn
 from cloudless.client.transport.rpc_catalog import CANCEL_VOLUME_MOVE, MOVE_VOLUME
 from cloudless.client.transport.sync_client import Client
-from cloudless.errors import Conflict, InvalidSpec, UserError
+from cloudless.errors import Conflict
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.volume_pb2 import CancelVolumeMoveRequest, MoveVolumeRequest, PersistentVolume
 
@@ -25,12 +25,7 @@ def move_volume(
 def dry_run_move(client: Client, namespace: str, name: str, node_id: str) -> list[PersistentVolume]:
     """Validate a move without starting it, and return the volumes that would move."""
     request = MoveVolumeRequest(namespace=namespace, name=name, dry_run_node_id=node_id)
-    try:
-        return _send_move(client, request)
-    except InvalidSpec as error:
-        if not error.message.startswith("node_id"):
-            raise
-        raise UserError("coordinators before 0.12 cannot preview a move", hint="run `cloudless upgrade`") from error
+    return _send_move(client, request)
 
 
 def cancel_volume_move(

@@ -8,14 +8,13 @@ from __future__ import annotations
 import difflib
 import shlex
 from collections.abc import Collection
-from contextlib import suppress
 from pathlib import PurePosixPath
 
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.derived_names import to_object_name
 from cloudless.core.text.folder_names import find_folder_path, is_folder_name, list_folder_names, split_path_argument
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec, MethodNotAllowed, NotFound
+from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsRequest
 from cloudless.rpc.v1.volume_pb2 import ListVolumesRequest
@@ -29,10 +28,9 @@ def list_known_names(client: Client, namespace: str, read: ReadOptions | None = 
     for deleted in (False, True):
         request = ListVolumesRequest(read=read, namespace=namespace, deleted=deleted)
         names.update(volume.name for volume in client.call(rpc.LIST_VOLUMES, request).volumes)
-    with suppress(MethodNotAllowed):  # Coordinators before 0.9 have no backups.
-        backups = client.call(rpc.LIST_VOLUME_BACKUPS, ListVolumeBackupsRequest(read=read, namespace=namespace))
-        names.update(info.repository.volume for info in backups.repositories)
-        names.update(policy.volume for policy in backups.policies)
+    backups = client.call(rpc.LIST_VOLUME_BACKUPS, ListVolumeBackupsRequest(read=read, namespace=namespace))
+    names.update(info.repository.volume for info in backups.repositories)
+    names.update(policy.volume for policy in backups.policies)
     return names - {""}
 
 

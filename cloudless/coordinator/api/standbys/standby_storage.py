@@ -25,7 +25,7 @@ from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state import View
-from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
+from cloudless.errors import AgentUnreachable, CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.call_cancellation import BidirectionalCall, CallEnded
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
@@ -119,9 +119,7 @@ class AgentStandbyStorage:
         try:
             await self._copy(source, target, snapshot, existing, on_copied)
         except CloudlessError as error:
-            # An older agent looks for the parent only among the snapshots of the same directory.
-            is_base_missing = base_volume_id and existing and isinstance(error, NotFound)
-            if not is_base_missing and not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
+            if not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
                 raise
             logger.warning(
                 "sending volume {} to node {node} in full: {}", snapshot.volume_id, error, node=target.node_id

@@ -9,7 +9,6 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.standbys.standby_messages import add_standbys
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.volumes.volumes import check_volume_revision, parse_volume_ref, to_volume_message
-from cloudless.core import feature_gates
 from cloudless.core.model import FailoverMode, VolumeRecord
 from cloudless.core.model.storage.protection_limits import RANGES_S
 from cloudless.core.plan import Change
@@ -19,7 +18,6 @@ from cloudless.core.standbys.failover import FailoverPlan, plan_failover
 from cloudless.core.standbys.standby_choice import check_workloads
 from cloudless.core.standbys.switch_records import get_switch
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.core.volumes.status import list_volumes
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import volume_protection_pb2 as pb
@@ -89,7 +87,6 @@ class ProtectionHandlers:
         is_dry_run = getattr(request, "dry_run", False)
 
         def decide(view: View) -> WriteDecision:
-            require_level(view, "protected volumes", feature_gates.STANDBYS)
             check_volume_revision(view, namespace, name, request)
             decision = plan(view, namespace, name)
             if decision.change is None or is_dry_run:

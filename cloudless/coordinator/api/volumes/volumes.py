@@ -211,9 +211,7 @@ class VolumeHandlers:
             )
             require_allowed(partial(authorize_deletion, view, namespace, name, deletion))
             event = self._access.event("VolumeDeleted", f"volume/{namespace}/{name}", deletion.change.reason)
-            answer: dict[str, Any] = {"node_ids": list(deletion.node_ids)}
-            if deletion.undoable:  # a 0.3 coordinator that replays the response does not support this key
-                answer["undoable"] = True
+            answer = {"node_ids": list(deletion.node_ids), "undoable": deletion.undoable}
             return WriteDecision(with_puts(deletion.change, event), answer)
 
         written = await self._access.write(
@@ -221,7 +219,6 @@ class VolumeHandlers:
         )
         response = pb.DeleteVolumeResponse(header=self._access.header(written.revision), **written.answer)
         if response.node_ids and not (request.purge or response.undoable):
-            # The reason is not part of the stored answer, because an older coordinator could not replay it.
             response.permanent_reason = trash.explain_permanent_deletion(self._access.view, response.node_ids[0])
         return response
 

@@ -188,10 +188,7 @@ class StateBackups:
             remaining = set(missing) - self._get_stored_keys(target)
             return schedule.record_state(status, now_ms, state, volumes_hash, remaining)
 
-        if schedule.records_progress(self._replica.machine):
-            await self._update(target, record)
-        else:  # The status cannot list the missing artifacts for a separate upload.
-            await self._update(target, schedule.record_backup, await self._upload_artifacts(target, missing))
+        await self._update(target, record)
         return None
 
     async def _complete_state(self, target: BackupTargetRecord, missing: Collection[str]) -> None:
@@ -251,9 +248,9 @@ class StateBackups:
                 )
         except CloudlessError as error:
             logger.warning("cannot check and prune the cluster state in target {}: {}", target.name, error)
-            await self._update(target, partial(record_failed_check, view), str(error)[:ERROR_LENGTH_MAX])
+            await self._update(target, record_failed_check, str(error)[:ERROR_LENGTH_MAX])
         else:
-            await self._update(target, partial(record_check, view), damaged_ids)
+            await self._update(target, record_check, damaged_ids)
 
     async def _update(
         self, target: BackupTargetRecord, transition: Callable[..., StateBackupStatus], *args: Any

@@ -21,7 +21,6 @@ from cloudless.coordinator.backups.recovery.artifact_batch import ArtifactBatch
 from cloudless.coordinator.backups.recovery.staging import ReadArtifact, stage_artifact, staging_directory
 from cloudless.coordinator.backups.state.backups import BackupCreator
 from cloudless.coordinator.backups.volumes.repositories import Repositories
-from cloudless.core import feature_gates
 from cloudless.core.artifacts.artifact_catalog import find_artifact
 from cloudless.core.artifacts.replica_placement import list_reachable
 from cloudless.core.backups.recovery import target_layout as layout
@@ -29,15 +28,12 @@ from cloudless.core.backups.recovery.state_backups import (
     RetainedVersion,
     get_status,
     list_retained_versions,
-    records_progress,
 )
 from cloudless.core.backups.recovery.volume_sources import map_backup_times, map_repository_paths
 from cloudless.core.backups.volumes.catalog import get_generation
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import BackupError, CloudlessError, RepositoryMissing
 from cloudless.offline.target_restore import download_state
 from cloudless.rpc.v1.artifact_pb2 import ArtifactRef
@@ -65,10 +61,8 @@ class StateUploader:
         retained = list_retained_versions(self.view)
         digests = {namespace: [entry.version.digest for entry in entries] for namespace, entries in retained.items()}
         (state_dir / layout.ARTIFACT_LIST_FILE).write_text(json.dumps(digests))
-        if records_progress(self.view):
-            (state_dir / layout.VOLUME_TIMES_FILE).write_text(json.dumps(map_backup_times(self.view)))
-        if has_reached(feature_level_of(self.view), feature_gates.RECOVERY_POINTS):
-            (state_dir / layout.VOLUME_PATHS_FILE).write_text(json.dumps(map_repository_paths(self.view, target.name)))
+        (state_dir / layout.VOLUME_TIMES_FILE).write_text(json.dumps(map_backup_times(self.view)))
+        (state_dir / layout.VOLUME_PATHS_FILE).write_text(json.dumps(map_repository_paths(self.view, target.name)))
         free_ports = self.view.cluster is not None and self.view.cluster.common_ports_freed
         tags = layout.format_state_tags(target.name, retained, free_ports=free_ports)
         snapshot = await repository.back_up(state_dir, tags, parts.manifest.created_at_ms)

@@ -37,7 +37,6 @@ from cloudless.adapters.state_backups.storage_targets import BackupTarget, Store
 from cloudless.coordinator.backups.state.backup_copies import distribute_backup, download_backup
 from cloudless.coordinator.cluster.membership.members import Members
 from cloudless.coordinator.state.cluster_state_replica import Replica
-from cloudless.core import feature_gates
 from cloudless.core.backups.state import (
     STATE,
     BackupMember,
@@ -52,8 +51,6 @@ from cloudless.core.backups.state import (
 from cloudless.core.identity.key_rotation import keys_in_use
 from cloudless.core.model import BackupSettings
 from cloudless.core.state import Applied
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import BackupError, CorruptBackup, InvalidSpec, NotFound, TargetFailed, Unavailable, WrongKey
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.etcdutl import find_etcdutl
@@ -171,7 +168,7 @@ class BackupCreator:
 
     async def _distribute(self, target: BackupTarget, name: str) -> tuple[tuple[str, ...], str]:
         view = self._replica.machine
-        if target.shared or not has_reached(feature_level_of(view), feature_gates.STATE_BACKUP_COPIES):
+        if target.shared:
             return (), ""
         return await distribute_backup(view, self._dialer, self._settings.node_id, Path(target.location, name))
 

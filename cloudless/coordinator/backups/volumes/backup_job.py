@@ -11,9 +11,8 @@ from cloudless.coordinator.backups.volumes.job_context import JobContext
 from cloudless.coordinator.backups.volumes.job_steps import run_on_coordinator, run_on_node
 from cloudless.coordinator.backups.volumes.limit_tracking import track_limits
 from cloudless.coordinator.backups.volumes.snapshot_listing import refresh_snapshots
-from cloudless.core import feature_gates
 from cloudless.core.backups.recovery.project_changes import list_deferred_namespaces
-from cloudless.core.backups.volumes import catalog, streaming, transitions
+from cloudless.core.backups.volumes import catalog, transitions
 from cloudless.core.backups.volumes.commands import get_command_workload, map_writer_images
 from cloudless.core.backups.volumes.freeze_timeouts import clear_timeouts
 from cloudless.core.backups.volumes.planner import SAVING_STATE_PHASE
@@ -23,8 +22,7 @@ from cloudless.core.backups.volumes.suspicious_backups import sign_run_id
 from cloudless.core.backups.wal.streams import find_open_stream
 from cloudless.core.model import BackupRepository, VolumeSnapshot
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.restore_state import is_data_available
 from cloudless.errors import BackupError
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -56,10 +54,9 @@ async def back_up(context: JobContext) -> None:
     await _save_state(context)
 
 
-async def _upload(context: JobContext, attachment: pb.OperationAttachment | None) -> pb.BackUpVolumesResponse.Result:
+async def _upload(context: JobContext, attachment: pb.OperationAttachment) -> pb.BackUpVolumesResponse.Result:
     job, dependencies, request = context.job, context.dependencies, _build_request(context)
-    if attachment is not None:
-        request.attachment.CopyFrom(attachment)
+    request.attachment.CopyFrom(attachment)
     async with AsyncExitStack() as stack:
         for record in job.repositories:
             grant = dependencies.repositories.grant(record, job.node_id, writable=True, session_id=context.attempt.id)
@@ -82,8 +79,6 @@ def _get_hostnames(view: View, record: BackupRepository) -> dict[str, str]:
 
 def _find_images(context: JobContext, record: BackupRepository) -> dict[str, str]:
     """The data of a stopped service is still that of its last backup's images."""
-    if not context.records_origins:
-        return {}
     previous = next((snapshot.images for snapshot in reversed(record.snapshots) if snapshot.images), {})
     return map_writer_images(context.view, record.namespace, record.volume) or dict(previous)
 
@@ -107,9 +102,8 @@ async def _save_state(context: JobContext) -> None:
 def _require_data(view: View, record: BackupRepository) -> None:
     volume = catalog.find_source_volume(view, record)
     if volume is None:
-        has_code = has_reached(feature_level_of(view), feature_gates.SUPERSEDED_BACKUPS)
         error = BackupError(f"volume {record.volume} was deleted or replaced before the backup started")
-        raise error.with_reason(ReasonCode.VOLUME_REPLACED if has_code else "")
+        raise error.with_reason(ReasonCode.VOLUME_REPLACED)
     if not is_data_available(view, volume):
         raise BackupError(
             f"node {volume.node_id} is offline or no longer has the data of volume {volume.name}",
@@ -135,8 +129,6 @@ async def _prepare_repository(context: JobContext, record: BackupRepository) -> 
 
 def _build_run_id(context: JobContext) -> str:
     attempt = context.attempt
-    if not context.records_origins:
-        return attempt.id
     first = context.job.repositories[0]
     signing_key = context.dependencies.repositories.decrypt_keys().get_first(first.generation)
     return sign_run_id(signing_key, first.namespace, attempt.id, attempt.started_at_ms)
@@ -149,12 +141,11 @@ def _build_request(context: JobContext) -> pb.BackUpVolumesRequest:
     method = policies[0].method if len(policies) == 1 else ""
     if any(policy.method == IN_PLACE_METHOD for policy in policies):
         method = IN_PLACE_METHOD
-    streaming.require_method_support(view, context.job.node_id, method)
     return pb.BackUpVolumesRequest(
         run_id=_build_run_id(context),
         freeze_timeout_s=max(policy.freeze_timeout_s for policy in policies),
         method=method,
-        stream_dump=streaming.can_stream_dumps(view),
+        stream_dump=True,  # A 0.14 agent streams only on request.
         dump_command=dump_command,
         dump_workload=get_command_workload(view, policies[0]).name if dump_command or method in PRESETS else "",
     )

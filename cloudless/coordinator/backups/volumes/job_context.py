@@ -14,7 +14,6 @@ from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import feature_gates
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.backups.methods.preset_checks import PresetCheck, PresetResult
 from cloudless.core.backups.volumes.catalog import find_repository, plan_repository_update
@@ -23,8 +22,6 @@ from cloudless.core.backups.volumes.suspicious_backups import list_shrinkage_eve
 from cloudless.core.backups.volumes.transitions import get_status, update_status
 from cloudless.core.model import BackupAttempt, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import NotFound
 from cloudless.ports import Clock, IdGenerator
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
@@ -63,16 +60,12 @@ class JobContext:
     job: Job
     term: int
     attempt: BackupAttempt
-    is_adoptable: bool
+    is_adoptable: bool = True
     _progress: dict[str, Any] = field(default_factory=dict)
 
     @property
     def view(self) -> View:
         return self.dependencies.replica.machine
-
-    @property
-    def records_origins(self) -> bool:
-        return has_reached(feature_level_of(self.view), feature_gates.BACKUP_ORIGINS)
 
     def now_ms(self) -> int:
         return self.dependencies.clock.wall_ms()
@@ -90,9 +83,8 @@ class JobContext:
             updated = transition(current, *args, **kwargs)
             reason = f"update the {self.job.operation.value} status of volume {record.volume}"
             change = replace(plan_repository_update(self.view, [updated], reason), routine=True)
-            if self.records_origins:
-                events = list_shrinkage_events(self.view, current, updated, self.now_ms())
-                change = replace(change, puts=(*change.puts, *events))
+            events = list_shrinkage_events(self.view, current, updated, self.now_ms())
+            change = replace(change, puts=(*change.puts, *events))
             if updated == current or not await commit_changes(self.committer, self.dependencies.replica, [change]):
                 return updated
             failures += 1

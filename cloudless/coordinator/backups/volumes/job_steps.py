@@ -14,7 +14,6 @@ from loguru import logger
 
 from cloudless.coordinator.backups.volumes.coordinator_steps import Work
 from cloudless.coordinator.backups.volumes.job_context import JobContext
-from cloudless.core.backups.volumes.attempts import can_detach
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.errors import CloudlessError, OperationLost, Unavailable
 from cloudless.rpc.v1.agent_backup_pb2 import OperationAttachment
@@ -27,17 +26,12 @@ Result = TypeVar("Result")
 
 
 async def run_on_node(
-    context: JobContext, step: str, node_id: str, call: Callable[[OperationAttachment | None], Awaitable[Result]]
+    context: JobContext, step: str, node_id: str, call: Callable[[OperationAttachment], Awaitable[Result]]
 ) -> Result:
     """Start or adopt a step on an agent. Raises OperationLost if the job must restart."""
-    is_adopted = context.attempt.step == step
-    if not is_adopted:
+    if context.attempt.step != step:
         await context.start_step(step, node_id=node_id)
-    if context.is_adoptable and can_detach(context.view, node_id, context.job.repositories):
-        return await _call_with_retries(context, call)
-    if is_adopted:
-        raise OperationLost("an outdated agent cannot continue across a leader change")
-    return await call(None)
+    return await _call_with_retries(context, call)
 
 
 async def run_on_coordinator(
@@ -73,7 +67,7 @@ async def cancel_step(context: JobContext) -> None:
         async with asyncio.timeout(CANCEL_TIMEOUT_S):
             if attempt.coordinator_id:
                 await dependencies.coordinator_steps.cancel(attempt.coordinator_id, operation_id)
-            elif can_detach(context.view, attempt.node_id, ()):
+            else:
                 await dependencies.agents.cancel(attempt.node_id, operation_id)
     except (CloudlessError, TimeoutError) as error:
         logger.info("cannot cancel step {}, so it continues until it expires: {!r}", operation_id, error)

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from cloudless.coordinator.backups.volumes.job_context import JobContext
-from cloudless.core import feature_gates
 from cloudless.core.backups.methods import copy_limits
 from cloudless.core.backups.methods.copy_limits import Limit
 from cloudless.core.backups.methods.method_advice import (
@@ -21,8 +20,6 @@ from cloudless.core.backups.methods.preset_checks import add_obstacles, list_can
 from cloudless.core.backups.volumes import catalog, freeze_timeouts, methods
 from cloudless.core.model import VolumeRecord
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.errors import FreezeTimeout, InsufficientDiskSpace
 
 PROFILE_TIMEOUT_S = 60.0
@@ -33,7 +30,7 @@ async def track_limits(context: JobContext) -> AsyncIterator[None]:
     """Wrap the part of a backup job that calls the agent and records its snapshots."""
     view, records = context.view, context.job.repositories
     volumes = [volume for record in records if (volume := catalog.find_source_volume(view, record))]
-    if not volumes or not methods.has_methods(view):
+    if not volumes:
         yield
         return
     hashes = {record.id: freeze_timeouts.hash_settings(view, record) for record in records}
@@ -87,7 +84,7 @@ async def _update_profiles(
 async def _add_preset_obstacles(context: JobContext, volumes: list[VolumeRecord], profiles: Profiles) -> Profiles:
     """The result keeps the advice and the leader from selecting a preset that cannot work."""
     check_presets = context.dependencies.check_presets
-    if check_presets is None or not has_reached(feature_level_of(context.view), feature_gates.PRESET_CHECKS):
+    if check_presets is None:
         return profiles
     checks = list(list_candidate_checks(context.view, volumes, profiles))
     return add_obstacles(profiles, await check_presets(checks, PROFILE_TIMEOUT_S))

@@ -22,7 +22,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.job_runner import JobRunner
 from cloudless.core.backups.methods.method_switch import plan_method_switches
 from cloudless.core.backups.methods.pool_conversion import plan_conversions
-from cloudless.core.backups.volumes.attempts import drop_attempt, record_interruption, record_result, stores_attempts
+from cloudless.core.backups.volumes.attempts import drop_attempt, record_interruption, record_result
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.planner import Job, is_obsolete, plan_adoptions, plan_jobs, plan_records
 from cloudless.core.backups.volumes.stale_locks import describe_lock, mark_locked
@@ -95,8 +95,7 @@ class VolumeBackupReconciler:
     def _build_context(self, runner: JobRunner, term: int, job: Job) -> JobContext:
         dependencies = self._dependencies
         attempt = job.adopted or BackupAttempt(id=dependencies.ids.new(), started_at_ms=dependencies.clock.wall_ms())
-        is_adoptable = stores_attempts(dependencies.replica.machine)
-        return JobContext(dependencies, runner.committer, job, term, attempt, is_adoptable)
+        return JobContext(dependencies, runner.committer, job, term, attempt)
 
     def _start(self, runner: JobRunner, context: JobContext, *, cancel: bool = False) -> None:
         work = _cancel_job(context) if cancel else _run_job(context)
@@ -142,7 +141,7 @@ async def _run_job(context: JobContext) -> None:
         took_s = (context.now_ms() - context.attempt.started_at_ms) / 1000
         if isinstance(error, OperationLost):
             logger.warning("{} was interrupted: {}", _describe_job(context.job), error)
-            await _update_records(context, record_interruption, context.view, operation, context.now_ms())
+            await _update_records(context, record_interruption, operation, context.now_ms())
             return
         for record in reversed(records):  # the job stays adoptable until its first record has the result
             # The message is not logged, because it can quote the output of a user's command.
@@ -165,7 +164,7 @@ async def _record_result(context: JobContext, record: BackupRepository, error: C
     reason = Reason(str(error), error.reason_code) if error else Reason()
 
     def finish(current: BackupRepository) -> BackupRepository:
-        finished = record_result(current, context.view, operation, get_status(record, operation), reason, now_ms)
+        finished = record_result(current, operation, get_status(record, operation), reason, now_ms)
         return complete_base_request(finished, record) if operation is Operation.BACKUP else finished
 
     await context.update(record, finish)

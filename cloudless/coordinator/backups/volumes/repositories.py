@@ -29,7 +29,6 @@ from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.storage_nodes import format_location
-from cloudless.core.backups.volumes.streaming import require_method_support
 from cloudless.core.backups.volumes.targets import build_access, derive_password
 from cloudless.core.backups.wal.batches import index_uploads, list_batches, select_batches
 from cloudless.core.backups.wal.streams import to_wal_repository
@@ -138,7 +137,6 @@ class Repositories:
         self, record: BackupRepository, snapshot: VolumeSnapshot, node_id: str, *, for_check: bool = False
     ) -> AsyncIterator[pb.SnapshotSource]:
         """Yield the message with which a node's agent can restore a backup, and optionally run the check command."""
-        require_method_support(self._view, node_id, snapshot.method)
         policy = resolve_policy(self._view, record.namespace, record.volume)
         source = pb.SnapshotSource(snapshot_id=snapshot.id, namespace=record.namespace, volume_name=record.volume)
         if snapshot.method == DUMP_METHOD:

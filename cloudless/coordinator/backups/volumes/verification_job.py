@@ -26,7 +26,6 @@ from cloudless.core.backups.volumes.placement import select_verifiers
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.replay_failures import is_replay_error
 from cloudless.core.backups.volumes.schedule import find_snapshot_to_verify, is_requested
-from cloudless.core.backups.volumes.streaming import can_stream
 from cloudless.core.backups.volumes.transitions import ERROR_LENGTH_MAX, mark_verified, update_snapshots
 from cloudless.core.backups.wal.periods import find_base_stream
 from cloudless.core.backups.wal.streams import find_open_stream
@@ -114,7 +113,7 @@ def _is_candidate(context: JobContext, node_id: str, read_only: bool) -> bool:
     if is_replay_error(attempt.error) or _is_replay_outstanding(context, record):  # Reading would hide that failure.
         return False
     lacks_space = context.has_completed(f"no-space/{node_id}")
-    return lacks_space and attempt.error_code != BackupVerificationFailed.code and can_stream(context.view, node_id)
+    return lacks_space and attempt.error_code != BackupVerificationFailed.code
 
 
 def _is_replay_outstanding(context: JobContext, record: BackupRepository) -> bool:
@@ -188,7 +187,7 @@ async def _call_agent(
     snapshot: VolumeSnapshot,
     node_id: str,
     read_only: bool,
-    attachment: pb.OperationAttachment | None,
+    attachment: pb.OperationAttachment,
 ) -> None:
     (record,), dependencies = context.job.repositories, context.dependencies
     command = () if read_only else resolve_policy(context.view, record.namespace, record.volume).check_command

@@ -11,7 +11,6 @@ from cloudless.coordinator.backups.volumes.agent_calls import read_result
 from cloudless.coordinator.backups.volumes.snapshot_listing import require_target_data
 from cloudless.coordinator.backups.wal.context import WalContext
 from cloudless.coordinator.backups.wal.stream_keeper import StreamKeeper
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
@@ -22,8 +21,6 @@ from cloudless.core.backups.wal.periods import is_upload_awaited
 from cloudless.core.backups.wal.sources import find_server_task, is_streamed
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.standby_state import find_standby
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.errors import BackupError, BackupVerificationFailed, CloudlessError
@@ -183,8 +180,7 @@ class Archiver:
     async def _record_failed_scan(self, stream: WalStream, now_ms: int) -> int:
         """Return the time of the first failure. It is stored, so that the limit does not restart with each leader."""
         since_ms = stream.scan_failing_since_ms or self._scan_failing_since_ms.setdefault(stream.id, now_ms)
-        may_store = has_reached(feature_level_of(self._context.view), feature_gates.STORED_SCAN_FAILURES)
-        if may_store and not stream.scan_failing_since_ms:
+        if not stream.scan_failing_since_ms:
             await self._context.update(streams.update_stream, stream.id, scan_failing_since_ms=since_ms)
         return since_ms
 
@@ -230,6 +226,6 @@ class Archiver:
         if abs(now_ms - archive.checked_at_ms) < DAY_MS and not archive.pruning_error:
             return frozenset()
         result = await repository.check(f"{now_ms // DAY_MS % CHECK_PARTS + 1}/{CHECK_PARTS}", repair=True)
-        await context.update(exclude_damaged, context.view, listed, result.damaged_ids, now_ms)
+        await context.update(exclude_damaged, listed, result.damaged_ids, now_ms)
         await context.update(streams.update_archive, checked_at_ms=now_ms)
         return result.damaged_ids

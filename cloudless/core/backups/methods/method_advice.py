@@ -74,7 +74,7 @@ def find_lossless_preset(view: View, volume: VolumeRecord, profile: VolumeProfil
     preset = methods.PRESET_BY_DATABASE.get(profile.database, "")
     if not preset or profile.has_other_data or profile.preset_obstacle or lacks_root_login(view, volume, preset):
         return ""
-    return preset if methods.can_select_method(view, volume) and find_database_workload(view, volume) else ""
+    return preset if find_database_workload(view, volume) else ""
 
 
 def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limit: Limit) -> str:
@@ -106,8 +106,7 @@ def advise(view: View, volumes: Sequence[VolumeRecord], profiles: Profiles, limi
 
 def _advise_in_place(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRecord], profiles: Profiles) -> str:
     freeze_s = copy_limits.estimate_in_place_freeze_s(select_profiles(volumes, profiles))
-    is_available = methods.can_select_method(view, largest) and not methods.are_uploaded_in_place(view, volumes)
-    if not is_available or freeze_s > FREEZE_TIMEOUT_MAX_S:
+    if methods.are_uploaded_in_place(view, volumes) or freeze_s > FREEZE_TIMEOUT_MAX_S:
         return ""
     timeout_s = min(FREEZE_TIMEOUT_MAX_S, 30 * math.ceil(freeze_s / 10))
     return (
@@ -124,7 +123,7 @@ def _measure_demand(profiles: Sequence[VolumeProfile], limit: Limit) -> tuple[fl
 
 def _select_method(view: View, largest: VolumeRecord, volumes: Sequence[VolumeRecord], profiles: Profiles) -> str:
     measured = select_profiles(volumes, profiles)
-    if not all(profile.method for profile in measured) or not methods.can_select_method(view, largest):
+    if not all(profile.method for profile in measured):
         return ""
     if all(profile.method == methods.SNAPSHOT for profile in measured):
         return ""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.methods import base_methods, copy_limits, method_advice
 from cloudless.core.backups.methods.method_advice import Profiles, is_log_archived
 from cloudless.core.backups.methods.preset_checks import PresetCheck
@@ -16,9 +15,8 @@ from cloudless.core.backups.volumes.transitions import Operation, add_request
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeProfile, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 
@@ -70,7 +68,7 @@ def select_methods(
 def is_selectable(view: View, volume: VolumeRecord, policy: BackupPolicy) -> bool:
     """Return whether cloudless may select a volume's method when `policy` is enabled."""
     has_own_method = policy.method or policy.dump_command or policy.restore_command
-    return not has_own_method and methods.can_select_method(view, volume) and _is_first_enabled(view, volume, policy)
+    return not has_own_method and _is_first_enabled(view, volume, policy)
 
 
 def _select_base(view: View, volume: VolumeRecord, policy: BackupPolicy, profiles: Profiles) -> BackupPolicy | None:
@@ -83,7 +81,6 @@ def _select_base(view: View, volume: VolumeRecord, policy: BackupPolicy, profile
         method=methods.IN_PLACE if is_in_place else "",
         freeze_timeout_s=max(policy.freeze_timeout_s, base.freeze_timeout_s),
         hourly=policy.hourly and not is_in_place,
-        inherits=policy.inherits and has_reached(feature_level_of(view), feature_gates.BASE_METHODS),
     )
 
 
@@ -113,9 +110,6 @@ def require_suitable_method(view: View, policy: BackupPolicy, profiles: Profiles
 def _require_suitable(view: View, volume: VolumeRecord, method: str, profiles: Profiles) -> None:
     name = qualified(volume.namespace, volume.name)
     rejection = f"volume {name} cannot be backed up with the method {method}"
-    if not methods.can_select_method(view, volume):
-        reason = f"the agent on node {volume.node_id} is older than version {feature_gates.BACKUP_METHODS}"
-        raise Conflict(f"{rejection}: {reason}", hint="upgrade the node")
     if reason := _check_method(view, volume, method, profiles):
         raise Conflict(f"{rejection}: {reason}", hint=advise_other_method(view, volume, profiles))
 

@@ -10,20 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.methods.method_advice import find_database_workload, find_lossless_preset, is_log_archived
 from cloudless.core.backups.volumes import catalog, freeze_timeouts, methods, placement
 from cloudless.core.backups.volumes.presets import PRESETS
 from cloudless.core.backups.volumes.transitions import Operation, add_request
 from cloudless.core.model import BackupPolicy, BackupRepository, Severity
 from cloudless.core.plan import Change, PutRecord, merge_changes
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.state.leader_events import build_leader_event
-from cloudless.core.versions import has_reached
 
 
 def plan_method_switches(view: View, now_ms: int) -> Iterator[Change]:
-    if catalog.is_paused(view) or not has_reached(feature_level_of(view), feature_gates.METHOD_SWITCH):
+    if catalog.is_paused(view):
         return
     for repository in catalog.list_repositories(view):
         is_suspended = freeze_timeouts.count_timeouts(view, repository) >= freeze_timeouts.SUSPENSION_COUNT

@@ -69,12 +69,8 @@ def get_status(view: View, target: BackupTargetRecord) -> StateBackupStatus:
     return StateBackupStatus(target=target.name, url=target.url)
 
 
-def records_progress(view: View) -> bool:
-    return view.cluster is not None and has_reached(view.cluster.feature_level, feature_gates.STATE_BACKUP_PROGRESS)
-
-
 def get_saved_at_ms(status: StateBackupStatus) -> int:
-    """Return the time of the newest stored state, or 0. Before level 0.12, only the last attempt is recorded."""
+    """Return the time of the newest stored state, or 0. A stored status may record only its last attempt."""
     return status.saved_at_ms or (0 if status.error else status.attempted_at_ms)
 
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from cloudless.core.backups.recovery.state_backups import get_status, record_maintenance
 from cloudless.core.backups.volumes import catalog
-from cloudless.core.backups.volumes.checks import can_record_checks
 from cloudless.core.backups.volumes.requests import require_not_paused
 from cloudless.core.model import StateBackupStatus
 from cloudless.core.state.cluster_view import View
@@ -15,15 +14,12 @@ from cloudless.errors import Conflict, NotFound
 
 FIRST_RETRY_DELAY_MS = 60_000
 RETRY_HOURS_MAX = 12
-_UPGRADE_NEEDED = "some snapshots are damaged; to replace or delete them, run `cloudless cluster upgrade --finish`"
 
 
-def record_check(view: View, status: StateBackupStatus, now_ms: int, damaged_ids: Collection[str]) -> StateBackupStatus:
+def record_check(status: StateBackupStatus, now_ms: int, damaged_ids: Collection[str]) -> StateBackupStatus:
     """New damage makes a backup due, which uploads the lost data again."""
     if not set(damaged_ids) <= set(status.damaged_ids):
         status = replace(status, attempted_at_ms=0)
-    if not can_record_checks(view):
-        return record_maintenance(status, now_ms, _UPGRADE_NEEDED if damaged_ids else "")
     status = replace(
         record_maintenance(status, now_ms),
         maintenance_failures=0,
@@ -34,10 +30,9 @@ def record_check(view: View, status: StateBackupStatus, now_ms: int, damaged_ids
     return replace(status, maintenance_due_ms=now_ms) if status.deleting_ids else status  # requested during the check
 
 
-def record_failed_check(view: View, status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
+def record_failed_check(status: StateBackupStatus, now_ms: int, error: str) -> StateBackupStatus:
     """The first failure is retried soon, and is not reported. Later retries back off, because downloads are billed."""
-    if can_record_checks(view):
-        status = replace(status, maintenance_failures=status.maintenance_failures + 1)
+    status = replace(status, maintenance_failures=status.maintenance_failures + 1)
     if status.maintenance_failures == 1:
         return replace(status, maintenance_due_ms=now_ms + FIRST_RETRY_DELAY_MS)
     delay_ms = min(max(1, status.maintenance_failures - 1), RETRY_HOURS_MAX) * 3_600_000

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.recovery.state_backups import list_skipped_periods
 from cloudless.core.backups.volumes.target_pauses import clear_pause
 from cloudless.core.backups.wal.streams import detach_streams
@@ -31,7 +30,6 @@ from cloudless.core.model import (
 from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.core.model.run import Run, RunHistory, RunState
 from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.recovery_state import LOST_NODE_PREFIX, is_lost_node
 from cloudless.core.volumes.restore_state import (
     find_restore,
@@ -57,7 +55,6 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
     """Return the record for the new cluster, or None to delete the record."""
     match record:
         case ClusterRecord():
-            stores_periods = has_reached(record.feature_level, feature_gates.RECOVERY_POINTS)
             return replace(
                 record,
                 automation_paused=True,
@@ -66,7 +63,7 @@ def rewrite_record(rewrite: StateRewrite, key: Key, record: Record) -> Record | 
                 restored_from=rewrite.target,
                 restored_state_at_ms=rewrite.saved_at_ms,
                 common_ports_freed=rewrite.free_ports,
-                skipped_periods=list_skipped_periods(record) if stores_periods else (),
+                skipped_periods=list_skipped_periods(record),
             )
         case NodeSpec():
             labels = {name: value for name, value in record.labels.items() if name not in ADDRESS_LABELS}

@@ -5,8 +5,8 @@
     TARGET/cluster               one snapshot per backup
         state/cluster.backup     the file that `cloudless cluster snapshot restore` reads
         state/artifacts.json     the artifact versions that this state refers to
-        state/volumes.json       the time of each volume's backup, for the restore plan (since 0.12)
-        state/repositories.json  the paths of each volume's repositories in this target, for the same plan (since 0.13)
+        state/volumes.json       the time of each volume's backup, for the restore plan (may be missing)
+        state/repositories.json  the paths of each volume's repositories, for the same plan (may be missing)
     TARGET/artifacts/NAMESPACE   one snapshot per artifact version
         artifact/index           the version's file index
         artifact/SHA256          the content of each file

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
@@ -16,10 +16,9 @@ from cloudless.core.backups.wal.retention import request_log_check
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupRepository, BackupTargetRecord, StateBackupStatus
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, record_unchanged
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 LISTED_FAULTS_MAX = 10
@@ -56,8 +55,7 @@ def is_move(view: View, target: BackupTargetRecord) -> bool:
     existing = catalog.find_target(view, target.name)
     if existing is None or has_same_address(existing, target):
         return False
-    has_backups = any(repository.snapshots for repository in catalog.list_target_repositories(view, target.name))
-    return has_backups and has_reached(feature_level_of(view), feature_gates.TARGET_MOVES)
+    return any(repository.snapshots for repository in catalog.list_target_repositories(view, target.name))
 
 
 def list_volume_repositories(view: View, target_name: str) -> Iterator[ExpectedRepository]:
@@ -143,7 +141,7 @@ def plan_moved_records(view: View, target: BackupTargetRecord, faults: Collectio
     for record in catalog.list_target_repositories(view, target.name):
         updated = record
         if (log_fault := faults_by_path.get(_format_wal_path(record))) is not None:
-            updated = _record_log_fault(view, target, record, log_fault, now_ms)
+            updated = _record_log_fault(target, record, log_fault, now_ms)
         if catalog.format_repository_path(record) in faults_by_path:
             updated = replace(updated, needs_repair=True)
         if updated != record:
@@ -152,7 +150,7 @@ def plan_moved_records(view: View, target: BackupTargetRecord, faults: Collectio
 
 
 def _record_log_fault(
-    view: View, target: BackupTargetRecord, record: BackupRepository, fault: CopyFault, now_ms: int
+    target: BackupTargetRecord, record: BackupRepository, fault: CopyFault, now_ms: int
 ) -> BackupRepository:
     """Keep the log on both sides of each gap. Only a repair can identify the uploads that have lost data files."""
     lost_ids = fault.missing_ids
@@ -160,7 +158,7 @@ def _record_log_fault(
         lost_ids = frozenset(snapshot.id for snapshot in fault.snapshots)
     elif fault.is_damaged:
         record = request_log_check(record)
-    return exclude_damaged(record, view, fault.snapshots, lost_ids, now_ms, "the copy of the target was incomplete")
+    return exclude_damaged(record, fault.snapshots, lost_ids, now_ms, "the copy of the target was incomplete")
 
 
 def _format_wal_path(record: BackupRepository) -> str:

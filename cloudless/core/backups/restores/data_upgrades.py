@@ -13,14 +13,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.restores import steps
 from cloudless.core.backups.restores.requests import plan_restore
 from cloudless.core.backups.volumes.requests import explain_missing_volume
 from cloudless.core.model import RestorePhase, RestoreSource, VolumeRecord
 from cloudless.core.model.storage.data_upgrade import DataUpgrade
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.restore_state import find_restore, is_data_available
 from cloudless.core.volumes.status import find_tasks_using
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
@@ -50,9 +49,6 @@ def start_upgrade(
     view: View, namespace: str, name: str, upgrade: DataUpgrade, order: str, now_ms: int
 ) -> tuple[Change | None, str]:
     """Return the change and the request's order. The same upgrade continues if it is active. Raises Conflict."""
-    require_level(view, "data upgrades", feature_gates.DATA_UPGRADES)
-    if upgrade.new.c_library:
-        require_level(view, "conversions for another C library", feature_gates.C_LIBRARY_UPGRADES)
     if (stored := find_volume(view, namespace, name)) is None:
         raise explain_missing_volume(namespace, name)
     active = find_restore(stored.record)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.restores.disk_space import estimate_missing_bytes
 from cloudless.core.model import NodeInfo, Resources, RestoreSource, VolumeRecord
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -22,7 +21,7 @@ from cloudless.core.orchestration.volumes.colocation import (
 from cloudless.core.scheduling import FreeCapacity, PlacementRequest
 from cloudless.core.scheduling.filters import find_obstacles
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import MOVE_VOLUMES, PROTECT_VOLUMES, field_feature_of
+from cloudless.core.tasks.node_features import MOVE_VOLUMES, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_claimed_nodes, list_stored_volumes
@@ -162,8 +161,6 @@ def build_dependent_requests(
 def _check_agent(node: Node, volume_count: int) -> str:
     if node.info is None or not node.reachable or node.info.stale:
         return "is offline"
-    if field_feature_of(feature_gates.VOLUME_BACKUPS) not in node.info.capabilities:
-        return f"runs an agent that is older than version {feature_gates.VOLUME_BACKUPS}"
     if len(node.info.volumes) + volume_count > NODE_VOLUMES_MAX:
         return f"has reached the limit of {NODE_VOLUMES_MAX} persistent volumes"
     return ""

@@ -6,14 +6,14 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.restores.destination import list_related_volumes
 from cloudless.core.backups.restores.steps import abort_restore, find_active_restores
 from cloudless.core.model import NodeInfo, RestoreSource, VolumeRecord, VolumeRestore
 from cloudless.core.model.storage.data_upgrade import DataUpgrade
 from cloudless.core.orchestration.volumes.colocation import find_dependent_workloads
 from cloudless.core.plan import Change
-from cloudless.core.state.cluster_view import View, record_unchanged, require_level
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.operations import OperationKind, VolumeRequest, find_blocking_operation, require_allowed
 from cloudless.core.volumes.restore_state import (
@@ -46,7 +46,6 @@ def plan_restore(
     The volumes are restored on one node and switch together, so `order_id` must be unique to this call. Without `node`,
     the leader chooses a node as soon as one is suitable. Raises Conflict.
     """
-    require_level(view, "volume restores", feature_gates.VOLUME_BACKUPS)
     require_restorable(view, namespace, list(sources))
     volumes = []
     for name, source in sources.items():

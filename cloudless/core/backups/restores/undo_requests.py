@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.restores.destination import choose_destination, list_related_volumes
 from cloudless.core.backups.restores.disk_space import UNMEASURED
 from cloudless.core.backups.restores.major_versions import check_major
@@ -14,7 +13,7 @@ from cloudless.core.backups.restores.steps import get_restore, update_restores
 from cloudless.core.backups.restores.user_requests import RestoreDecision
 from cloudless.core.model import RestorePhase
 from cloudless.core.orchestration.pressure_rules import describe_full_disk
-from cloudless.core.state.cluster_view import View, require_level
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
@@ -25,12 +24,6 @@ from cloudless.errors import Conflict, NotFound
 
 def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) -> RestoreDecision:
     """Plan the undo of a volume's last restore. A repeated request changes nothing. Raises NotFound or Conflict."""
-    require_level(
-        view,
-        "requests to undo a restore",
-        feature_gates.RESTORE_UNDO,
-        alternative="stop the tasks and use `cloudless volume adopt`",
-    )
     if (stored := find_volume(view, namespace, name)) is None:
         raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
     restore = stored.record.restore

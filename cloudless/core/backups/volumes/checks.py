@@ -7,14 +7,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.schedule import FULL_CHECK_INTERVAL_MS
 from cloudless.core.backups.volumes.snapshot_list import MISSING, SUSPECTED
 from cloudless.core.backups.volumes.targets import is_s3
 from cloudless.core.model import BackupRepository, BackupTargetRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, require_level
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.errors import FieldViolation, InvalidSpec
 
 ALL_DATA = "1/1"
@@ -24,19 +22,12 @@ S3_PARTS = 12
 S3_VERIFY_INTERVAL_S = 7 * 86_400.0
 
 
-def can_record_checks(view: View) -> bool:
-    """Return whether all coordinators support rotating checks and the list of damaged cluster states."""
-    return has_reached(feature_level_of(view), feature_gates.PARTIAL_CHECKS)
-
-
 def configure_checks(view: View, target: BackupTargetRecord, parts: int) -> BackupTargetRecord:
     """Set the number of parts, unless it is 0. A new S3 target reads less by default, because downloads are billed."""
     if not 0 <= parts <= PARTS_MAX:
         raise InvalidSpec([FieldViolation("check_parts", f"must be between 1 and {PARTS_MAX}")])
-    if parts:
-        require_level(view, "partial checks", feature_gates.PARTIAL_CHECKS)
     existing = catalog.find_target(view, target.name)
-    if can_record_checks(view) and is_s3(target.url) and not (existing is not None and is_s3(existing.url)):
+    if is_s3(target.url) and not (existing is not None and is_s3(existing.url)):
         target = replace(target, check_parts=S3_PARTS, verify_interval_s=S3_VERIFY_INTERVAL_S)
     return replace(target, check_parts=parts or target.check_parts)
 

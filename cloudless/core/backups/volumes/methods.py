@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.placement import find_capture_group
 from cloudless.core.backups.volumes.presets import MYSQL, POSTGRESQL, PRESETS
 from cloudless.core.model import BackupPolicy, VolumeRecord
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.tasks.node_features import field_feature_of
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.volume_lookup import find_volume
 
 AUTO, SNAPSHOT, LIVE, IN_PLACE = "auto", "snapshot", "live", "in-place"
@@ -19,18 +16,6 @@ SELECTABLE = (AUTO, SNAPSHOT, IN_PLACE, LIVE, *PRESETS)
 """The values of `--method`. A policy stores AUTO as ""."""
 FREEZE, REFLINK = "freeze", "reflink"
 PRESET_BY_DATABASE = {"PostgreSQL": POSTGRESQL.name, "MySQL": MYSQL.name, "MariaDB": MYSQL.name}
-
-
-def has_methods(view: View) -> bool:
-    return has_reached(feature_level_of(view), feature_gates.BACKUP_METHODS)
-
-
-def can_select_method(view: View, volume: VolumeRecord) -> bool:
-    """Return False if the cluster or the volume's agent is too old for an explicit method."""
-    node = view.nodes.get(volume.node_id)
-    return has_methods(view) and not (
-        node and node.info and field_feature_of(feature_gates.BACKUP_METHODS) not in node.info.capabilities
-    )
 
 
 def is_captured_alone(policy: BackupPolicy) -> bool:

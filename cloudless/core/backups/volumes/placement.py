@@ -6,13 +6,12 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.hourly import apply_hourly, has_btrfs_snapshots
 from cloudless.core.backups.volumes.storage_nodes import LOCATION_PREFIX, select_storage_node
 from cloudless.core.model import BackupPolicy, BackupRepository, VolumeRecord
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import BE_REACHED, field_feature_of
+from cloudless.core.tasks.node_features import BE_REACHED
 from cloudless.core.volumes.names import parse_name
 
 NO_DESTINATION = "there is no backup target, and no other node can store the backups"
@@ -114,9 +113,7 @@ def _list_task_mounts(view: View, namespace: str, names: set[str]) -> Iterator[s
 def can_run_restic(node: Node) -> bool:
     if node.info is None or not node.reachable:
         return False
-    return (
-        field_feature_of(feature_gates.VOLUME_BACKUPS) in node.info.capabilities and BE_REACHED not in node.info.unable
-    )
+    return BE_REACHED not in node.info.unable
 
 
 def select_verifiers(view: View, repository: BackupRepository) -> list[str]:

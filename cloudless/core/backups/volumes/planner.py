@@ -90,7 +90,7 @@ def plan_records(view: View, running: Sequence[Job], now_ms: int) -> Iterator[Ch
             yield plan_record_removal(view, repository)
         elif started and repository_key(repository) not in busy:
             reason = f"the {started[0].value} of volume {repository.volume} was interrupted"
-            interrupted = record_interruption(repository, view, started[0], now_ms)
+            interrupted = record_interruption(repository, started[0], now_ms)
             yield catalog.plan_repository_update(view, [interrupted], reason)
         elif repository_key(repository) not in busy and _has_volume_returned(view, repository):
             reason = f"resume the backups of volume {repository.volume}"

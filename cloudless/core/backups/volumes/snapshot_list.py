@@ -13,7 +13,7 @@ SNAPSHOTS_MAX = 300
 MISSING = "the snapshot is missing from the target"
 CORRUPTED = "a check found that some of its data in the target is corrupted or missing"
 SUSPECTED = "some of its data in the target is corrupted or missing"
-"""The mark that versions up to 0.11 also stored after a failed read. The next check confirms or clears it."""
+"""A stored mark with this text may stem from a failed read. The next check confirms or clears it."""
 CLOCK_SKEW_MAX_MS = 300_000
 _TAG_LENGTH_MAX = 64
 

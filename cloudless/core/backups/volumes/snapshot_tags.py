@@ -4,7 +4,7 @@ restic also saves a snapshot if it could not read some files. The tags record wh
 incomplete snapshot can be recognized without the cluster state. The tags are stored in targets: never rename one.
 
 The size of a streamed dump or a live copy is unknown when its tags are written. Such a snapshot has no `files` and
-`bytes` tags, so releases before 0.12 ignore it instead of deleting it as incomplete.
+`bytes` tags.
 """
 
 from __future__ import annotations

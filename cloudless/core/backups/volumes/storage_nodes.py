@@ -5,10 +5,9 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 
-from cloudless.core import feature_gates
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.state.cluster_view import Node, View
-from cloudless.core.tasks.node_features import BE_REACHED, field_feature_of
+from cloudless.core.tasks.node_features import BE_REACHED
 
 LOCATION_PREFIX = "node:"
 DIRECTORY_NAME = "backup-repositories"
@@ -68,9 +67,7 @@ def _should_replace(node: Node, now_ms: int) -> bool:
 def _can_store(node: Node) -> bool:
     if node.info is None or not node.reachable or node.spec.draining:
         return False
-    return (
-        field_feature_of(feature_gates.VOLUME_BACKUPS) in node.info.capabilities and BE_REACHED not in node.info.unable
-    )
+    return BE_REACHED not in node.info.unable
 
 
 def _rank(node: Node, volume_node: Node | None) -> tuple[bool | bytes, ...]:

@@ -45,7 +45,7 @@ def mark_unrequested(
 def _list_forged(repository: BackupRepository, signing_key: str) -> Iterator[str]:
     """Yield the adopted snapshots whose run did not start after those of all earlier signed backups.
 
-    Their run ID is invalid or copied. Snapshots that precede the first signed backup may be from an earlier release.
+    Their run ID is invalid or copied. Snapshots that precede the first signed backup may be genuine, but unsigned.
     """
     last_start_ms = 0
     for snapshot in repository.snapshots:

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.requests import require_not_paused, require_not_restoring
 from cloudless.core.backups.volumes.snapshot_list import CLOCK_SKEW_MAX_MS
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.state.cluster_view import View, record_unchanged, require_level
+from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.errors import FieldViolation, InvalidSpec
 
@@ -36,7 +36,6 @@ def plan_pause(view: View, name: str, duration_s: float, now_ms: int) -> Change 
 
 
 def require_movable(view: View, name: str) -> None:
-    require_level(view, "pauses and moves of backup targets", feature_gates.TARGET_MOVES)
     require_not_paused(view, f"pause or move backup target {name}")
     for repository in catalog.list_target_repositories(view, name):
         require_not_restoring(view, repository)

@@ -136,7 +136,8 @@ def apply_repair(repository: BackupRepository, damaged_ids: Collection[str], now
     """Record which backups have lost data according to a conclusive check, and clear the marks of all others."""
     present = {snapshot.id for snapshot in repository.snapshots if snapshot.damage != MISSING}
     suspected = {snapshot.id for snapshot in repository.snapshots if snapshot.damage == SUSPECTED}
-    updated = update_snapshots(repository, suspected, deleting=repository.deleting)  # 0.11 let these backups expire
+    # A stored record may list a suspected backup as expired.
+    updated = update_snapshots(repository, suspected, deleting=repository.deleting)
     updated = update_snapshots(update_snapshots(updated, present, damage=""), damaged_ids, damage=CORRUPTED)
     updated = replace(updated, needs_repair=False, checked_at_ms=now_ms)
     if has_unresolved_damage(updated) and not any(snapshot.damage for snapshot in updated.snapshots):

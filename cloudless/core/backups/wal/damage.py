@@ -9,15 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.volumes.base_backups import list_bases, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.wal.batches import WalBatch, index_uploads, list_batches
 from cloudless.core.backups.wal.streams import STREAMS_MAX, end_stream, update_archive
 from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
-from cloudless.core.state.cluster_view import View, feature_level_of
-from cloudless.core.versions import has_reached
 
 END_REASON = "the archive is damaged"
 
@@ -33,7 +30,6 @@ class _CheckedUploads:
 
 def exclude_damaged(
     repository: BackupRepository,
-    view: View,
     snapshots: Sequence[ResticSnapshot],
     damaged_ids: Collection[str],
     now_ms: int,
@@ -45,8 +41,6 @@ def exclude_damaged(
         return repository
     repository = end_stream(repository, END_REASON)
     parts = [part for stream in list_streams(repository) for part in _split_stream(repository, stream, uploads)]
-    if not has_reached(feature_level_of(view), feature_gates.SPLIT_STREAMS):
-        parts = [replace(part, damaged_until_ms=0) for part in parts if not part.parent_id]
     return update_archive(repository, streams=tuple(parts[-STREAMS_MAX:]), gap=gap, gap_at_ms=now_ms)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
 from cloudless.core.manifest.fields.declaration import Computed, Field, Nested, Record, always
 from cloudless.core.manifest.fields.value_types import Choice, Duration
 from cloudless.core.model import FailoverMode, VolumeProtection
@@ -44,6 +43,5 @@ PROTECT = Field(
     Nested(PROTECTION),
     "Keeps a [standby](standbys.md) of a persistent volume on another node, as in `protect: {failover: auto}`. "
     "Removing this field does not remove the protection; run `cloudless volume unprotect` afterwards.",
-    since=feature_gates.STANDBYS,
     label="mapping",
 )

@@ -35,7 +35,7 @@ class BackupStatus(Record):
     Before the first attempt, all timestamps are 0 and all strings are empty. If `last_error` is set but
     `failures_in_a_row` is 0, the second most recent backup was found to be corrupt in the backup location.
 
-    From feature level 0.9, a backup in the leader's data directory is copied to the coordinators in `copied_to`.
+    A backup in the leader's data directory is copied to the coordinators in `copied_to`.
     `copy_error` describes the copies that failed.
     """
 

@@ -181,7 +181,7 @@ def find_previous_node(view: View, record: WorkloadRecord, template: Template, s
 
     This data is not in a recorded volume, so the node is only a preference.
     """
-    if binding.place is not None or not keeps_image_volumes(record, feature_level_of(view)):
+    if binding.place is not None or not _is_enabled(view, record):
         return ""
     previous = _list_newest_tasks(view, record).get(slot)
     return (
@@ -247,7 +247,7 @@ def _may_need_previous_data(view: View, record: WorkloadRecord, template: Templa
     if not is_replicated_service(record):  # Only a volume that the agent has not reported yet can have its data.
         paths = previous.observed.declared_paths if previous.observed is not None else ()
         return any(not is_mounted(previous.desired.spec, path) for path in paths)
-    if not _is_enabled(view, record) or template.generation == record.resumed_generation:
+    if template.generation == record.resumed_generation:
         return True
     if previous.wanted and previous.ended:  # The task has failed, possibly because of its node.
         return False
@@ -260,15 +260,14 @@ def may_have_image_volumes(view: View, record: WorkloadRecord) -> bool:
     """Return whether a task may store data in the `VOLUME` paths of its image. Moving the task would leave that data
     behind.
     """
-    if not keeps_image_volumes(record, feature_level_of(view)):
+    if not _is_enabled(view, record):
         return False
     tasks = tasks_of(view, record.namespace, record.name)
-    return not _is_enabled(view, record) or any(find_image_volume_id(task.desired) for task in tasks)
+    return any(find_image_volume_id(task.desired) for task in tasks)
 
 
 def _is_enabled(view: View, record: WorkloadRecord) -> bool:
-    level = feature_level_of(view)
-    return keeps_image_volumes(record, level) and has_reached(level, feature_gates.IMAGE_VOLUMES)
+    return keeps_image_volumes(record, feature_level_of(view))
 
 
 def _list_newest_tasks(view: View, record: WorkloadRecord) -> dict[int, Task]:

@@ -13,7 +13,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import NodeInfo, VolumeMove, VolumeRecord
 from cloudless.core.model.node_condition import POOL_FULL
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -25,13 +25,13 @@ from cloudless.core.orchestration.volumes.colocation import (
 )
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling import FreeCapacity, Unplaced, place_on
-from cloudless.core.state.cluster_view import View, require_level
-from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, FIELDS_OF_0_4, PROTECT_VOLUMES
+from cloudless.core.state.cluster_view import View
+from cloudless.core.tasks.node_features import FEATURE_DESCRIPTIONS, PROTECT_VOLUMES
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.downloads import find_volume_download_wait
 from cloudless.core.volumes.moves import abort_move, find_active_moves, find_move_error
-from cloudless.core.volumes.names import IMAGE_VOLUME, NODE_VOLUMES_MAX, parse_name
+from cloudless.core.volumes.names import NODE_VOLUMES_MAX
 from cloudless.core.volumes.network_drive_volumes import find_drive_volume
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.restore_state import find_restore
@@ -95,7 +95,6 @@ def plan_volume_move(
     `sizes` maps volume names to sizes in bytes. Raises NotFound if the volume or node does not exist, and Conflict if
     the node could not run the tasks that use the volumes.
     """
-    require_level(view, "volume moves", feature_gates.VOLUME_MOVES)
     volumes = find_colocated_volumes(view, namespace, name)
     names = tuple(stored.record.name for stored in volumes)
     node = view.nodes.get(node_id)
@@ -182,9 +181,6 @@ def find_move_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolum
     """
     info = view.nodes[node_id].info
     assert info is not None, "cannot validate the volume move: the target node has not reported its capabilities"
-    parsed = (parse_name(stored.record.name) for stored in volumes)
-    if FIELDS_OF_0_4 not in info.capabilities and any(name and name.volume == IMAGE_VOLUME for name in parsed):
-        return "the node's agent is older than version 0.4 and cannot use an image volume"
     if any(stored.record.protection for stored in volumes) and (problem := _check_target_pool(view, info)):
         return problem
     binding = Binding(namespace, place=VolumeLocation(volumes[0].record.name, node_id, info.agent_id))
@@ -207,7 +203,7 @@ def find_move_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolum
 
 def _check_target_pool(view: View, info: NodeInfo) -> str:
     if PROTECT_VOLUMES not in info.capabilities:
-        reason = info.unable.get(PROTECT_VOLUMES, "the agent is older than version 0.10")
+        reason = info.unable.get(PROTECT_VOLUMES, "the agent has not reported this feature")
         return f"node {info.id} cannot {FEATURE_DESCRIPTIONS[PROTECT_VOLUMES]}: {reason}"
     if has_full_pool(view, info.id):
         return f"the pool for protected volumes on node {info.id} is full"

@@ -17,12 +17,12 @@ import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Task, View, feature_level_of
+from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.hostnames import (
     INFERRED_HOSTNAME_ANNOTATION,
     INITIAL_HOSTNAMES_ANNOTATION,
@@ -31,7 +31,6 @@ from cloudless.core.tasks.hostnames import (
     keeps_hostname,
 )
 from cloudless.core.tasks.network_drives import is_single_writer
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.image_volumes import IMAGE_MOUNT, find_image_volume_id
 from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.volume_lookup import StoredVolume, find_volume
@@ -75,8 +74,7 @@ def _evict_unused_name(view: View, namespace: str, hostnames: dict[str, str]) ->
 def _is_managed(view: View, record: WorkloadRecord, task: TaskDesired) -> bool:
     if not keeps_hostname(task) or ONE_OFF_ANNOTATION in record.annotations:
         return False
-    is_explicit = task.spec.container.hostname not in ("", record.annotations.get(INFERRED_HOSTNAME_ANNOTATION))
-    return not is_explicit and has_reached(feature_level_of(view), feature_gates.STABLE_HOST_NAMES)
+    return task.spec.container.hostname in ("", record.annotations.get(INFERRED_HOSTNAME_ANNOTATION))
 
 
 def _is_current(view: View, record: WorkloadRecord, task: Task) -> bool:

@@ -6,24 +6,13 @@ decision (`agent.tasks.rollout_overlap`). If it blocks the new task, the leader 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from cloudless.core import feature_gates
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
-from cloudless.core.tasks.node_features import field_feature_of
-
-
-def are_overlaps_guarded(view: View, occupants: Iterable[Occupant]) -> bool:
-    """Return whether the agents of all given tasks are new enough to protect databases during an overlap."""
-    nodes = (view.nodes.get(occupant.task.desired.node_id) for occupant in occupants)
-    return all(
-        node and node.info and field_feature_of(feature_gates.VOLUME_OVERLAP) in node.info.capabilities
-        for node in nodes
-    )
 
 
 def must_release_database(view: View, occupants: Sequence[Occupant]) -> bool:

@@ -7,8 +7,7 @@ from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Caller
-from cloudless.core.model import ClusterRecord, HeldVolume, Role, TrashedVolume
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
+from cloudless.core.model import HeldVolume, Role, TrashedVolume
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import node_pb2, workload_pb2
 from cloudless.rpc.v1 import volume_pb2 as pb
@@ -16,9 +15,7 @@ from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.rollouts_fixtures import serving
-from tests.unit.coordinator.api.volumes_fixtures import DATA, NAME, Sizes, begin
-
-NO_TRASH = "the cluster's upgrade is unfinished (see `cloudless cluster upgrade --finish`)"
+from tests.unit.coordinator.api.volumes_fixtures import NAME, Sizes, begin
 
 
 async def see(volumes):
@@ -39,7 +36,7 @@ async def test_a_volume_outlives_its_workload_until_it_is_deleted():
         assert await see(volumes) == [(NAME, "FREE")]
         for _ in range(2):
             response = await volumes.DeleteVolume(delete, None)
-            assert (len(response.node_ids), response.permanent_reason) == (1, NO_TRASH)
+            assert (len(response.node_ids), response.undoable, response.permanent_reason) == (1, True, "")
         assert not await see(volumes)
 
 
@@ -72,17 +69,9 @@ async def test_who_is_bound_to_another_namespace_sees_none():
 
 
 @virtually
-async def test_before_the_upgrade_is_finished_the_field_is_refused_by_name():
-    async with serving() as made:
-        with pytest.raises(InvalidSpec, match=r"spec.volumes\[0\].persistent.*cluster upgrade --finish"):
-            await made.apply("v1", volumes=[DATA])
-
-
-@virtually
 async def test_a_volume_is_moved_only_where_there_is_room():
     async with serving() as made:
         volumes = await begin(made)
-        await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
         home = (await volumes.GetVolume(pb.GetVolumeRequest(name=NAME), None)).volume.node_id
         target = sorted(made.cluster.replica.machine.nodes.keys() - {home})[0]
         order = pb.MoveVolumeRequest(options=WriteOptions(request_id="once"), name=NAME, node_id=target)
@@ -110,7 +99,7 @@ async def test_a_size_is_reported_only_for_a_reachable_node_and_the_named_namesp
             request = pb.InspectVolumesRequest(namespace=namespace, ids=[volume.id])
             return list((await volumes.InspectVolumes(request, None)).volumes)
 
-        details = {"id": volume.id, "node_id": volume.node_id, "permanent_reason": NO_TRASH}
+        details = {"id": volume.id, "node_id": volume.node_id, "undoable": True}
         assert await inspect() == [pb.VolumeDetails(**details, size_bytes=1 << 30)]
         assert await inspect("other") == []
         await made.cluster.set_reachable(volume.node_id, False)
@@ -118,9 +107,8 @@ async def test_a_size_is_reported_only_for_a_reachable_node_and_the_named_namesp
 
 
 async def report_trash(made):
-    await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.4"))
     entry = TrashedVolume(volume=HeldVolume(id="v1", namespace="default", name=NAME))
-    await made.cluster.put(keys.node_info("n1"), build_node("n1", capabilities=(FIELDS_OF_0_4,), trash=(entry,)))
+    await made.cluster.put(keys.node_info("n1"), build_node("n1", trash=(entry,)))
 
 
 @virtually

@@ -21,7 +21,7 @@ class Sizes:
 
 async def begin(made):
     """Return the service once a task has its volume."""
-    await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.2"))
+    await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     await made.apply("v1", volumes=[DATA])
     await eventually(lambda: len(made.cluster.wanted()) == 1)
     return VolumeHandlers(made.rollouts._access, Sizes())

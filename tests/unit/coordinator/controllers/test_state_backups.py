@@ -47,7 +47,7 @@ def without_disk(monkeypatch):
     monkeypatch.setattr(state_backups, "staging_directory", nullcontext)
 
 
-async def set_up(cluster, level="0.12", **flags):
+async def set_up(cluster, level="0.15", **flags):
     await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level, **flags))
     target = BackupTargetRecord(name="offsite", url="/backups", created_at_ms=CLOCK.wall_ms())
     await cluster.put(keys.backup_target("offsite"), target)
@@ -134,7 +134,7 @@ async def test_a_damaged_upload_starts_a_check_and_another_upload(monkeypatch):
         assert (uploader.count, list_problems(cluster)) == (2, ["state-backup-damaged/offsite"])
 
 
-@pytest.mark.parametrize("level", ["0.11", "0.12", "0.15"])
+@pytest.mark.parametrize("level", ["0.14", "0.15"])
 @virtually
 async def test_an_artifact_error_is_a_problem_but_does_not_fail_the_caller(level):
     async with leading() as cluster:
@@ -144,7 +144,7 @@ async def test_an_artifact_error_is_a_problem_but_does_not_fail_the_caller(level
         async with running(backups.run(1, cluster.committer)):
             await CLOCK.sleep(10)
             assert list_problems(cluster) == ["state-backup-failing/offsite"]
-            assert bool(read_status(cluster).missing_artifacts) == (level != "0.11")
+            assert read_status(cluster).missing_artifacts
             assert read_status(cluster).failed_artifacts == (("shop/a",) if level == "0.15" else ())
             uploader.artifact_error = None
             await CLOCK.sleep(700)

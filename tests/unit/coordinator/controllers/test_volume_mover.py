@@ -4,8 +4,6 @@ import pytest
 
 from cloudless.coordinator.api.volumes.volumes import VolumeHandlers
 from cloudless.coordinator.controllers.volume_mover import ATTEMPTS_MAX, VolumeMover
-from cloudless.core import keys
-from cloudless.core.model import ClusterRecord
 from cloudless.errors import AgentUnreachable, Conflict
 from cloudless.rpc.v1 import volume_pb2 as pb
 from tests.harness.virtual_time import eventually, running, virtually
@@ -35,7 +33,6 @@ class Copier:
 async def test_what_cannot_be_copied_stays_with_its_task_where_it_was(error, tries):
     async with serving() as made:
         await begin(made)
-        await made.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
         volumes, copier = VolumeHandlers(made.rollouts._access, Sizes()), Copier(error)
         home = (await volumes.GetVolume(pb.GetVolumeRequest(name=NAME), None)).volume.node_id
         target = ({"n1", "n2"} - {home}).pop()

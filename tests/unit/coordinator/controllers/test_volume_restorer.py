@@ -31,7 +31,7 @@ class Restores:
         await begin(served)
         self = cls(served)
         repository = build_repository(self.volume, snapshot("a1"))
-        await self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.9", automation_paused=True))
+        await self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15", automation_paused=True))
         await self.cluster.put(keys.backup_target(TARGET.name), TARGET)
         await self.cluster.put(repository_key(repository), repository)
         return self

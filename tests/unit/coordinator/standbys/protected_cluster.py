@@ -233,11 +233,11 @@ class ProtectedCluster(Serving):
 
 
 @asynccontextmanager
-async def protected_cluster(protection=AUTO, volumes=(DATA,), build_pools=Pools, level="0.12", **spec):
+async def protected_cluster(protection=AUTO, volumes=(DATA,), build_pools=Pools, **spec):
     """Yield a cluster whose task runs on n1. With a protection, the standby on n3 is complete."""
     async with leading() as store:
         cluster = ProtectedCluster(store, build_pools)
-        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+        await store.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
         for node_id in ZONES:
             await store.set_reachable(node_id, node_id == "n1")
         await eventually(lambda: len(cluster.view.nodes) == len(ZONES))

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, NodeSpec
+from cloudless.core.model import NodeSpec
 from cloudless.core.model.node import REBOOT_LABEL
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.standbys import base_snapshots
@@ -98,15 +98,13 @@ async def test_a_base_that_returns_during_a_leader_change_cancels_the_full_copy(
 
 
 @virtually
-@pytest.mark.parametrize(("level", "expected"), [("0.12", []), ("0.11", ["n3"])])
-async def test_a_revert_reuses_the_standby_from_feature_level_0_12(level, expected):
+async def test_a_revert_reuses_the_standby():
     async with protected_cluster() as cluster:
-        await cluster.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
         full_copies = track_full_copies(cluster, 0)
         await revert(cluster)
         await cluster.wait_for_standby("n3")
         await wait_for_cleanup(cluster, [2, 0, 1])  # The primary also has the undo snapshot.
-        assert full_copies == expected
+        assert full_copies == []
 
 
 @virtually

@@ -1,12 +1,10 @@
 """A project remembers `protect --no-standbys`, and whether its first `protect` has completed."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from cloudless.coordinator.api.protection import ProjectProtectionHandlers
-from cloudless.core import keys
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.rpc.v1.project_protection_pb2 import CheckProtectionRequest, ProtectProjectRequest
 from tests.harness.virtual_time import virtually
@@ -17,12 +15,11 @@ from tests.unit.core.protection.project import build_members
 @pytest.mark.parametrize(("field", "is_remembered"), [("standbys_declined", True), ("no_standbys", False)])
 @virtually
 async def test_declined_standbys_stay_off_until_they_are_requested(field, is_remembered):
-    async with serving() as (cluster, api):
+    async with serving() as (_, api):
         members = SimpleNamespace(views=lambda: build_members(("n1", "n2", "n3")))
         handlers = ProjectProtectionHandlers(
             SimpleNamespace(access=api.access, members=members, planner=None, dns_check=None, dialer=None)
         )
-        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
 
         async def adds_standbys(**fields):
             return bool((await handlers.ProtectProject(ProtectProjectRequest(**fields), None)).standbys)
@@ -42,7 +39,6 @@ async def test_a_project_counts_as_protected_only_after_the_last_step():
         handlers = ProjectProtectionHandlers(
             SimpleNamespace(access=api.access, members=members, planner=None, dns_check=None, dialer=None)
         )
-        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.14"))
         for has_more_steps in (True, False):
             await handlers.ProtectProject(ProtectProjectRequest(has_more_steps=has_more_steps, no_standbys=True), None)
             record = get_namespace_settings(cluster.view, "default")

@@ -47,11 +47,10 @@ async def fail_over(cluster):
     await cluster.commit(plan_failover(cluster.view, "default", NAME, "order", CLOCK.wall_ms()).change)
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
 @pytest.mark.parametrize("protection", [MANUAL, AUTO])
 @virtually
-async def test_a_failover_from_an_online_node_replays_the_log_after_the_task_has_exited(protection, level):
-    async with protected_cluster(protection, level=level) as cluster:
+async def test_a_failover_from_an_online_node_replays_the_log_after_the_task_has_exited(protection):
+    async with protected_cluster(protection) as cluster:
         await start_streaming(cluster)
         receiver = Receiver(cluster)
         await break_pool(cluster, unwritable_ms=int(protection is AUTO))
@@ -60,14 +59,13 @@ async def test_a_failover_from_an_online_node_replays_the_log_after_the_task_has
         await cluster.wait_for_task("n3", within_s=60)
         assert receiver.had_writers[cluster.volume.id] is False
         assert cluster.volume.failovers[0].captured_at_ms == receiver.results[cluster.volume.id].until_ms
-        assert len(receiver.results) == (1 if level == "0.14" else 2)
+        assert len(receiver.results) == 1
         assert list(cluster.pools.directories["n3"]) == [cluster.volume.id]
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
 @virtually
-async def test_a_node_that_goes_offline_during_the_clone_can_commit_until_its_fence_expires(level):
-    async with protected_cluster(level=level) as cluster:
+async def test_a_node_that_goes_offline_during_the_clone_can_commit_until_its_fence_expires():
+    async with protected_cluster() as cluster:
         await start_streaming(cluster)
         receiver, cluster.pools.delay_s = Receiver(cluster), 5
         await break_pool(cluster)
@@ -81,7 +79,7 @@ async def test_a_node_that_goes_offline_during_the_clone_can_commit_until_its_fe
 
 @virtually
 async def test_a_standby_that_cannot_be_cloned_stops_no_task():
-    async with protected_cluster(MANUAL, level="0.14") as cluster:
+    async with protected_cluster(MANUAL) as cluster:
         await start_streaming(cluster)
         Receiver(cluster)
         tasks, cluster.pools.failing = cluster.cluster.wanted(), {"clone"}
@@ -95,7 +93,7 @@ async def test_a_standby_that_cannot_be_cloned_stops_no_task():
 @pytest.mark.parametrize("error", ["", "the log is damaged"])
 @virtually
 async def test_a_new_leader_finishes_the_replay_and_reports_the_time_of_the_data(error):
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         calls = []
         await start_streaming(cluster)
         await cluster.set_online("n1", False)

@@ -8,7 +8,7 @@ from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.planned_moves_fixtures import drain, move
 from tests.unit.coordinator.standbys.protected_cluster import AUTO, protected_cluster
 
-CONTAINER = {"executor": "docker", "image": "db", "level": "0.14"}
+CONTAINER = {"executor": "docker", "image": "db"}
 
 
 async def set_downloads(cluster, **states):

@@ -18,7 +18,7 @@ async def hang(cluster, duration_s):
 
 @virtually
 async def test_the_time_of_a_hang_is_no_lag_and_the_task_need_not_exit():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         cluster.stop_reason = ReasonCode.CUT_OFF
         await hang(cluster, 70)
         await cluster.restart_leader()
@@ -28,7 +28,7 @@ async def test_the_time_of_a_hang_is_no_lag_and_the_task_need_not_exit():
 
 @virtually
 async def test_the_lag_before_a_hang_still_prevents_the_failover():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         await hang(cluster, 110)
         await CLOCK.sleep(30)
         assert "more than 60 s behind" in cluster.status.message
@@ -37,7 +37,7 @@ async def test_the_lag_before_a_hang_still_prevents_the_failover():
 
 @virtually
 async def test_a_task_that_is_not_cut_off_prevents_the_failover_until_the_host_is_off():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         cluster.stop_reason = ""
         await hang(cluster, 45)
         await CLOCK.sleep(90)
@@ -48,16 +48,15 @@ async def test_a_task_that_is_not_cut_off_prevents_the_failover_until_the_host_i
 
 @virtually
 @pytest.mark.parametrize(
-    ("level", "pools", "reason"),
+    ("pools", "reason"),
     [
-        ("0.13", {"n1": 0}, "still works"),
-        ("0.13", {"n1": 1, "n2": 1}, "most nodes"),
-        ("0.13", {"n1": 1, "n3": 1}, "the standby is unavailable"),
-        ("0.12", {"n1": 1}, "is reachable"),
+        ({"n1": 0}, "still works"),
+        ({"n1": 1, "n2": 1}, "most nodes"),
+        ({"n1": 1, "n3": 1}, "the standby is unavailable"),
     ],
 )
-async def test_the_task_keeps_running_if_a_failover_would_not_help(level, pools, reason):
-    async with protected_cluster(level=level) as cluster:
+async def test_the_task_keeps_running_if_a_failover_would_not_help(pools, reason):
+    async with protected_cluster() as cluster:
         tasks, cluster.broken_pools = cluster.cluster.wanted(), pools
         await CLOCK.sleep(48)
         assert reason in cluster.status.message
@@ -66,7 +65,7 @@ async def test_the_task_keeps_running_if_a_failover_would_not_help(level, pools,
 
 @virtually
 async def test_a_volume_does_not_fail_back_immediately():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         await cluster.set_online("n2", False)
         cluster.broken_pools = {"n1": 1}
         await cluster.wait_for_task("n3")
@@ -80,7 +79,7 @@ async def test_a_volume_does_not_fail_back_immediately():
 @pytest.mark.extended
 @virtually
 async def test_a_volume_on_a_failed_disk_returns_to_a_node_that_was_only_offline():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         await cluster.set_online("n1", False)
         await cluster.wait_for_task("n3")
         await cluster.set_online("n1", True)
@@ -93,7 +92,7 @@ async def test_a_volume_on_a_failed_disk_returns_to_a_node_that_was_only_offline
 
 @virtually
 async def test_a_standby_on_a_failed_disk_is_replaced_without_delay():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         cluster.broken_pools = {"n3": 1}
         await CLOCK.sleep(15)
         assert cluster.standby.node_id == "n2"

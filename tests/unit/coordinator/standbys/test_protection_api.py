@@ -72,12 +72,6 @@ async def test_invalid_requests_change_nothing():
                 await api.call("ProtectVolume", **{field: value})
         with pytest.raises(NotFound):
             await api.call("ProtectVolume", "missing")
-        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.9"))
-        await eventually(lambda: cluster.view.cluster.feature_level == "0.9")
-        with pytest.raises(Conflict, match="feature level"):
-            await api.call("ProtectVolume")
-        with pytest.raises((Conflict, InvalidSpec), match="protect"):
-            await cluster.apply("v1", volumes=[DECLARED])
         assert cluster.group.protection is None
 
 
@@ -240,7 +234,7 @@ async def test_the_first_copy_is_not_reported_as_older_than_it_is():
 
 
 @virtually
-async def test_a_project_is_protected_only_after_the_upgrade_and_remembers_its_exclusions():
+async def test_a_protected_project_remembers_its_exclusions():
     async def plan_inline(view, cost, actor, plan):
         return plan(view)
 
@@ -251,10 +245,6 @@ async def test_a_project_is_protected_only_after_the_upgrade_and_remembers_its_e
         )
         context.dns_check = RouteDnsCheck(clock=CLOCK, get_view=lambda: cluster.view)
         handlers = ProjectProtectionHandlers(context)
-        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.11"))
-        with pytest.raises(Conflict, match="feature level"):
-            await handlers.ProtectProject(ProtectProjectRequest(dry_run=True), None)
-        await cluster.cluster.put(keys.CLUSTER, replace(cluster.view.cluster, feature_level="0.12"))
         with pytest.raises(NotFound):
             await handlers.ProtectProject(ProtectProjectRequest(namespace="a/b"), None)
         plan = await handlers.ProtectProject(ProtectProjectRequest(dry_run=True), None)

@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from cloudless.core import keys
 from cloudless.core.model import VolumeFailover
 from cloudless.core.monitoring.problems.standby_problems import find_standby_problems
@@ -14,20 +12,19 @@ from tests.unit.core.monitoring.notifications.planner_fixtures import problem
 
 
 @virtually
-@pytest.mark.parametrize(("level", "progress"), [("0.12", ""), ("0.13", " (5.0 MB so far)")])
-async def test_a_long_first_copy_reports_its_progress(level, progress):
-    async with protected_cluster(None, level=level) as cluster:
+async def test_a_long_first_copy_reports_its_progress():
+    async with protected_cluster(None) as cluster:
         cluster.pools.full_copy_s = 60
         await cluster.protect(AUTO)
         await CLOCK.sleep(45)
-        assert cluster.status.message == f"transferring the first copy{progress}"
+        assert cluster.status.message == "transferring the first copy (5.0 MB so far)"
         await CLOCK.sleep(45)
         assert (cluster.status.message, cluster.standby.copied_bytes) == ("", 0)
 
 
 @virtually
 async def test_a_failover_belongs_to_the_disk_failure_of_a_node_with_a_fast_clock():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         cluster.broken_pools = {"n1": 2000}
         await cluster.wait_for_task("n3", within_s=60)
         disk = replace(problem("disk-failed", "n1"), since_ms=CLOCK.wall_ms() + 3_600_000)
@@ -59,7 +56,7 @@ async def test_a_standby_without_docker_is_a_consequence_of_that_failure():
 
 @virtually
 async def test_two_failovers_name_both_copies():
-    async with protected_cluster(level="0.13") as cluster:
+    async with protected_cluster() as cluster:
         await cluster.set_online("n1", False)
         await cluster.wait_for_task("n3", within_s=60)
         await cluster.wait_for_standby("n2", within_s=60)

@@ -23,7 +23,7 @@ async def test_a_group_moves_after_the_grace_period_and_does_not_move_back():
         await cluster.wait_for_task("n3", within_s=10)
         cluster.without_docker = {}
         assert (len(cluster.group.ids), cluster.volume.failovers) == (2, ())
-        assert not cluster.volume.evacuated_at_ms, "the feature level is too low"
+        assert list(cluster.volume.evacuated_at_ms) == ["n1"]
         await cluster.set_online("n2", False)
         await cluster.wait_for_standby("n1", within_s=150)
         cluster.without_docker = {"n3": "exited"}
@@ -45,7 +45,7 @@ async def move_away_and_rebuild_standby(cluster):
 @virtually
 @pytest.mark.parametrize("fault", ["docker", "disk"])
 async def test_a_new_leader_does_not_move_a_group_back_within_15_minutes(fault):
-    async with protected_cluster(level="0.14", **CONTAINER) as cluster:
+    async with protected_cluster(**CONTAINER) as cluster:
         await move_away_and_rebuild_standby(cluster)
         if fault == "docker":
             cluster.without_docker = {"n3": "exited"}
@@ -62,7 +62,7 @@ async def test_a_new_leader_does_not_move_a_group_back_within_15_minutes(fault):
 @virtually
 @pytest.mark.parametrize(("has_other_node", "target"), [(True, "n2"), (False, "n1")])
 async def test_a_drain_returns_to_a_failed_node_only_as_a_last_resort(has_other_node, target):
-    async with protected_cluster(level="0.14", **CONTAINER) as cluster:
+    async with protected_cluster(**CONTAINER) as cluster:
         await move_away_and_rebuild_standby(cluster)
         await cluster.set_online("n2", has_other_node)
         await cluster.nodes.UpdateNode(UpdateNodeRequest(node_id="n3", draining=True, cordoned=True), None)

@@ -10,7 +10,6 @@ import pytest
 from cloudless.agent.standbys.snapshots.files import StoredSnapshot
 from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.standbys.protected_cluster import DATA, LOG, MANUAL, protected_cluster
@@ -74,14 +73,6 @@ async def test_the_volume_stays_if_other_hosts_shut_down_too(other, has_started)
         assert (cluster.volume.node_id, cluster.volume.move, cluster.status.lag_s) == ("n1", None, 0)
         cluster.shutting_down.clear()
         await cluster.wait_for_task("n1")
-
-
-@virtually
-async def test_nothing_new_is_stored_before_the_upgrade_is_finished():
-    async with protected_cluster() as cluster:
-        await cluster.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.11"))
-        await asyncio.wait_for(shut_down(cluster), 10)
-        assert (cluster.volume.node_id, cluster.standby.writer_stop) == ("n1", None)
 
 
 @pytest.mark.extended

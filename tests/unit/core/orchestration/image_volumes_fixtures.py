@@ -21,7 +21,7 @@ def build_service(labels=None, **spec):
     return replace(record, labels={PROJECT_LABEL: "default"} if labels is None else labels)
 
 
-def deploy(level="0.4", **service):
+def deploy(level="0.14", **service):
     stage = DataStage()
     stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     for number in range(5):

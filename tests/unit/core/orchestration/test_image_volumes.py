@@ -25,12 +25,9 @@ from cloudless.core.orchestration.node_downtime import runtime_key
 from cloudless.core.orchestration.rebalance import may_move
 from cloudless.core.orchestration.volumes.move_requests import plan_volume_move
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.volumes.displacement_events import add_displacement_events
 from cloudless.core.volumes.image_volumes import keeps_image_volumes
 from cloudless.core.volumes.status import list_volumes
-from cloudless.core.volumes.volume_lookup import find_volume
-from cloudless.errors import Conflict
 from tests.harness.builders import build_placement
 from tests.unit.core.orchestration.image_volumes_fixtures import NAME, build_service, deploy, deploy_with_data, place_of
 
@@ -207,16 +204,6 @@ def test_an_unrecorded_database_is_not_replaced_by_an_empty_volume():
     assert any(f"`cloudless volume adopt {NAME}`" in line for line in plan.waiting)
 
 
-def test_before_the_upgrade_is_finished_tasks_prefer_their_node_and_nothing_is_recorded():
-    stage = deploy("0.3", replicas=2, rollout=STOP_FIRST)
-    before = {task.desired.slot: task.desired.node_id for task in stage.active()}
-    for version in ("v2", "v3", "v4"):
-        stage.change(version)
-        stage.go_on()
-        assert {task.desired.slot: task.desired.node_id for task in stage.active()} == before
-    assert find_volume(stage.cluster.machine, "default", NAME) is None
-
-
 @pytest.mark.parametrize("node", ["n0", "n2", "n4"])
 def test_a_volume_that_is_added_for_a_declared_path_is_created_where_the_data_is(node):
     stage = deploy(labels={}, placement=build_placement({"cloudless.io/node": node}))
@@ -268,14 +255,10 @@ def test_a_database_that_is_found_during_an_update_stops_the_old_task():
     assert stage.versions() == {"v2": 1}
 
 
-def test_the_volume_moves_with_the_claims_but_not_to_an_older_agent():
+def test_the_volume_moves_with_the_claims():
     stage, node = deploy_with_data(volumes=(Volume(name="c", mount_path="/c", persistent=True, claim="db"),))
     other = min(stage.cluster.machine.nodes.keys() - {node})
     assert plan_volume_move(stage.cluster.machine, "default", "db", other, "order", 5, {}).volumes == ("db", NAME)
-    capabilities = set(stage.cluster.machine.nodes[other].info.capabilities) - {FIELDS_OF_0_4}
-    change_node(stage, other, capabilities=tuple(capabilities))
-    with pytest.raises(Conflict, match="cannot use an image volume"):
-        plan_volume_move(stage.cluster.machine, "default", "db", other, "order", 5, {})
 
 
 def test_the_replacement_of_the_volume_is_an_event():

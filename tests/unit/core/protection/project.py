@@ -19,7 +19,7 @@ def build_members(hosts=HOSTS):
 class Project(Scenario):
     def __init__(self):
         super().__init__()
-        self.put(keys.CLUSTER, model.ClusterRecord(id="c1", feature_level="0.12"))
+        self.put(keys.CLUSTER, model.ClusterRecord(id="c1", feature_level="0.15"))
         for host in HOSTS:
             self.put(keys.coordinator(host), model.CoordinatorRecord(id=host))
 

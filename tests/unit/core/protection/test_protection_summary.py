@@ -158,7 +158,6 @@ def test_an_upload_of_the_log_that_finds_an_empty_target_limits_the_result():
 @pytest.mark.parametrize("is_configured", [True, False])
 def test_the_summary_reports_a_role_that_awaits_its_removal(is_configured):
     project = build_streamed(is_configured=is_configured)
-    project.put(keys.CLUSTER, model.ClusterRecord(id="c1", feature_level="0.13"))
     (repository,) = list_repositories(project.machine)
     project.put(repository_key(repository), replace(repository, profile=model.VolumeProfile(database="PostgreSQL")))
     (gap,) = (line for line in project.summarize().unprotected if "point-in-time" in line)

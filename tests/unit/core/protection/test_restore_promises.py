@@ -31,7 +31,6 @@ class StreamedProject(Project):
         super().__init__()
         self.add_database(executor=model.ExecutorKind.DOCKER, image="postgres:18").back_up()
         self.inherit(wal_window_s=3600, wal_volumes=("data",))
-        self.put(keys.CLUSTER, model.ClusterRecord(id="c1", feature_level="0.13"))
         self.put(keys.backup_policy("", ""), model.BackupPolicy(enabled=True, verify_interval_s=86_400))
         stream = WalStream(id="w1", volume_id=self.volume.id, node_id="h2", archived_until_ms=NOW_MS - 23_000)
         verification = model.BackupOperation(finished_at_ms=FIRST.verified_at_ms)

@@ -12,9 +12,9 @@ class ContainerStage(RestoreStage):
     """A container without an assigned host name is named after its task."""
 
     @classmethod
-    def deploy(cls, level="0.13", annotations=(), volumes=(DATA,), replicas=1, **spec):
+    def deploy(cls, annotations=(), volumes=(DATA,), replicas=1, **spec):
         stage = cls()
-        stage.set_level(level)
+        stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
         stage.cluster.put(keys.backup_target(TARGET.name), TARGET)
         for number in range(2):
             stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}", executors=("docker",))
@@ -22,9 +22,6 @@ class ContainerStage(RestoreStage):
         stage.cluster.add_workload(replace(workload, annotations=dict(annotations)))
         stage.go_on()
         return stage
-
-    def set_level(self, level):
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
 
     def obey(self):
         super().obey()

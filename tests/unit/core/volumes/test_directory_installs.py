@@ -12,7 +12,6 @@ from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.requests import request_backup
 from cloudless.core.compose.releases.data_switches import plan_upgrade_switch
 from cloudless.core.model import (
-    ClusterRecord,
     RestorePhase,
     RestoreSource,
     SwitchKind,
@@ -56,9 +55,8 @@ OPERATIONS = {
 }
 
 
-def start(operation, level="0.14", **fields):
+def start(operation, **fields):
     stage = RestoreStage.backed_up()
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     stage.scale(0)
     stage.add_directory("n2", "new", NAME, 1)
     stage.cluster.put(keys.volume("default", NAME), replace(stage.volume(NAME), **fields | OPERATIONS[operation]))
@@ -150,15 +148,17 @@ def continue_with(stage, operation, directory_id):
     stage.store(complete(stage, operation))
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
-def test_the_newest_backup_is_the_default_after_a_restore_a_move_and_a_failover(level):
-    stage = start("restore", level)
+@pytest.mark.parametrize("is_choice_recorded", [True, False])
+def test_the_newest_backup_is_the_default_after_a_restore_a_move_and_a_failover(is_choice_recorded):
+    stage = start("restore")
     stage.store(complete(stage, "restore"))
+    if not is_choice_recorded:
+        stage.cluster.put(keys.volume("default", NAME), replace(stage.volume(NAME), chosen_at_ms=0))
     stage.set_backups(snapshot("second", 2_000))
     continue_with(stage, "move", "moved")
     continue_with(stage, "failover", "promoted")
     assert select_newest(stage.view, "default", NAME)[0].snapshot.id == "second"
-    assert bool(stage.volume(NAME).chosen_at_ms) == (level == "0.14")
+    assert bool(stage.volume(NAME).chosen_at_ms) == is_choice_recorded
 
 
 @pytest.mark.parametrize("operation", ["restore", "revert", "adoption"])

@@ -1,9 +1,11 @@
 """A volume that a user has deleted starts empty, and its earlier copies remain."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, HeldVolume
+from cloudless.core.model import HeldVolume
 from cloudless.core.volumes.imports import build_import_directory, require_new
 from cloudless.core.volumes.lifecycle_operations import adopt, delete, release
 from cloudless.core.volumes.volume_lookup import find_copies
@@ -15,10 +17,9 @@ def directory(volume_id, created_at_ms=1):
     return HeldVolume(id=volume_id, namespace="default", name=NAME, created_at_ms=created_at_ms)
 
 
-def delete_restored_volume(*, level="0.14", purge=False, nodes=1):
+def delete_restored_volume(*, purge=False, nodes=1):
     """Return a stage whose volume was deleted, and the volume's ID. Each node has a copy from an earlier restore."""
     stage = DataStage.holding(nodes=nodes)
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     scale(stage, 0)
     volume = stage.volume()
     for node_id in stage.cluster.machine.nodes:
@@ -65,15 +66,14 @@ def test_a_volume_that_was_created_after_the_restored_state_still_blocks_the_tas
 
 def test_deleting_one_copy_dismisses_no_other_copy():
     stage = DataStage.holding(replicas=0, nodes=1)
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
     stage.hold("n0", directory("old"), directory("unrecorded"))
     carry_out(stage, delete(stage.cluster.machine, *PLACE, stage.now_ms, volume_id="old").change)
     assert "has a leftover copy" in text_of(scale(stage, 1))
 
 
-def test_during_an_upgrade_a_release_starts_the_volume_empty_without_deleting_the_copy():
-    stage, _ = delete_restored_volume(level="0.13")
-    assert stage.cluster.machine.nodes["n0"].spec.dismissed_copies == ()
+def test_a_release_starts_the_volume_empty_without_deleting_a_copy_that_was_never_dismissed():
+    stage, _ = delete_restored_volume()
+    stage.cluster.put(keys.node_spec("n0"), replace(stage.cluster.machine.nodes["n0"].spec, dismissed_copies=()))
     advice = text_of(scale(stage, 1))
     assert (f"`cloudless volume release {NAME}`" in advice, "volume delete" in advice) == (True, False)
     carry_out(stage, release(stage.cluster.machine, *PLACE, stage.now_ms))

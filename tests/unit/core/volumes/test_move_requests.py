@@ -17,7 +17,7 @@ NAME = "web.data.0"
 def build(replicas=1, volume=DATA):
     """Return a stage and a node that does not have the volume."""
     stage = DataStage.holding(replicas=replicas, volume=volume)
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     held = {record.node_id for record in records(stage)}
     return stage, sorted({"n0", "n1", "n2"} - held)[0]
 
@@ -38,12 +38,11 @@ UNFIT = {
         id, taints=(Taint(key="gpu", effect=TaintEffect.NO_SCHEDULE),)
     ),
     "lacks cpu": lambda stage, id: stage.hold(id, capacity=Resources(1, 1)),
-    "the agent is older than version 0.3": lambda stage, id: stage.hold(id, capabilities=("keep-volumes", "mounts")),
+    "the agent has not reported this feature": lambda stage, id: stage.hold(
+        id, capabilities=("keep-volumes", "mounts")
+    ),
     "cannot create private mounts for tasks": lambda stage, id: stage.hold(
         id, capabilities=("keep-volumes", "move-volumes")
-    ),
-    "cluster upgrade --finish": lambda stage, id: stage.cluster.put(
-        keys.CLUSTER, ClusterRecord(id="c", feature_level="0.2")
     ),
 }
 

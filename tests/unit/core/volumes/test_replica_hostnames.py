@@ -1,6 +1,7 @@
 """A replica keeps its host name, which follows its data."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
@@ -29,11 +30,11 @@ def test_replicas_with_volumes_keep_distinct_names_through_a_release():
     assert first != second
 
 
-def test_an_upgrade_records_the_name_of_a_running_container_and_restarts_nothing():
-    stage = ContainerStage.deploy(level="0.12")
+def test_a_running_container_without_a_recorded_name_gets_one_and_does_not_restart():
+    with patch("cloudless.core.orchestration.volumes.replica_hostnames._is_managed", return_value=False):
+        stage = ContainerStage.deploy()
     task = stage.only()
     assert (task.desired.hostname, stage.volume().hostnames) == ("", {})
-    stage.set_level("0.13")
     stage.go_on()
     assert (stage.only(), stage.volume().hostnames) == (task, {"web/0": task.id})
     stage.update()

@@ -17,7 +17,7 @@ from tests.unit.core.volumes.user_operations_fixtures import NAME, PLACE, states
 
 @pytest.mark.parametrize("is_repeated", [False, True])
 def test_an_undeleted_volume_has_its_host_names(is_repeated):
-    case = Case("0.13")
+    case = Case()
     case.put(keys.volume(*PLACE), replace(case.volume, hostnames={"web/0": "a1"}))
     case.delete()
     case.report_trashed()
@@ -45,12 +45,9 @@ def test_a_deleted_volume_is_listed_separately_and_its_name_is_free_immediately(
     assert [(volume.id, volume.expires_at_ms) for volume in list_deleted(case.view)] == [(case.volume.id, 9)]
 
 
-@pytest.mark.parametrize(
-    ("setup", "purge"), [({"level": "0.3"}, False), ({"is_upgraded": False}, False), ({}, True)], ids=str
-)
-def test_a_deletion_is_permanent_before_the_upgrade_and_with_purge(setup, purge):
-    case = Case(**setup)
-    assert not case.delete(purge=purge).undoable
+def test_a_deletion_with_purge_is_permanent():
+    case = Case()
+    assert not case.delete(purge=True).undoable
     assert (case.spec.trashed_volumes, case.spec.deleted_volumes) == ((), (case.volume.id,))
     with pytest.raises(NotFound, match=r"deleted volume .* was not found"):
         case.undelete()

@@ -52,7 +52,7 @@ def test_a_deleted_volume_is_on_the_deletion_list_of_its_node_and_its_name_is_fr
     deletion = delete(stage.cluster.machine, *PLACE, 1)
     assert deletion.node_ids == (volume.node_id,)
     carry_out(stage, deletion.change)
-    assert stage.cluster.machine.nodes[volume.node_id].spec.deleted_volumes == (volume.id,)
+    assert stage.cluster.machine.nodes[volume.node_id].spec.trashed_volumes == (volume.id,)
     assert not list_volumes(stage.cluster.machine)
     stage.cluster.update_workload(replicas=1)
     stage.go_on()

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import ClusterRecord, Desired, NodeCondition, TaskState, VolumeRecord, VolumeStandby
+from cloudless.core.model import Desired, NodeCondition, TaskState, VolumeRecord, VolumeStandby
 from cloudless.core.standbys.groups import find_volume_group, is_stopped_for_shutdown, list_group_tasks
 from cloudless.core.standbys.writer_stops import plan_writer_stop
 from cloudless.core.volumes.status import find_tasks_using
@@ -23,9 +23,8 @@ UNWRITABLE = replace(NO_POOL, unwritable_ms=1)
 ATTEMPT, RUN, POOL = ("db/3",), ("db/2/77",), ("pool-broken/5",)
 
 
-def build_writer(task, state, reason_code="", conditions=(), level="0.13"):
+def build_writer(task, state, reason_code="", conditions=()):
     cluster = TestCluster()
-    cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     cluster.add_node("n1", agent_id="a1", conditions=conditions)
     cluster.put(keys.volume("default", "data"), VOLUME)
     cluster.put(keys.task_desired("db"), task)
@@ -86,8 +85,3 @@ def test_the_stored_tokens_of_a_writer_stop_never_change(task, state, reason_cod
     expected = {(): healthy, (SHUTDOWN,): shut_down, (NO_POOL,): without_pool, (UNWRITABLE,): POOL}
     for conditions, tokens in expected.items():
         assert record_tokens(*build_writer(task, state, reason_code, conditions)) == tokens
-
-
-def test_a_failed_pool_stops_no_writer_below_its_feature_level():
-    assert record_tokens(*build_writer(TASK, TaskState.RUNNING, "", (UNWRITABLE,), "0.12")) is None
-    assert record_tokens(*build_writer(STOPPED, TaskState.STOPPED, "", (UNWRITABLE,), "0.12")) == ATTEMPT

@@ -5,7 +5,6 @@ from dataclasses import replace
 from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, HeldVolume, TrashedVolume
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.tasks.node_features import FIELDS_OF_0_4
 from cloudless.core.volumes.lifecycle_operations import delete
 from cloudless.core.volumes.trash_restoration import UndeleteRequest, plan_restore, record_restore
 from tests.unit.core.volumes.user_operations_fixtures import NAME, PLACE, carry_out, idle
@@ -16,13 +15,11 @@ REQUEST = UndeleteRequest(request_id="r1", namespace="default", name=NAME, new_n
 class Case:
     """A cluster with an unused volume. The methods simulate the volume's agent."""
 
-    def __init__(self, level="0.4", is_upgraded=True):
+    def __init__(self):
         self.stage, self.volume = idle()
         self.view, self.node_id = self.stage.cluster.machine, self.volume.node_id
         self.held = HeldVolume(id=self.volume.id, namespace="default", name=NAME)
-        self.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-        older = set(self.view.nodes[self.node_id].info.capabilities) - {FIELDS_OF_0_4}
-        self.report(capabilities=(*older, FIELDS_OF_0_4) if is_upgraded else tuple(older))
+        self.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
 
     @property
     def spec(self):

@@ -12,7 +12,6 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.progress import report_step, warn
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -171,8 +170,7 @@ def delete_damaged_backups(client: Client, namespace: str, volume: str, target: 
 def delete_damaged_states(client: Client, target: str, request_id: str = "") -> int:
     """Request the permanent deletion of a target's damaged cluster states and artifacts, and return their number."""
     request = pb.DeleteDamagedStatesRequest(options=WriteOptions(request_id=request_id), target=target)
-    with require_version("0.12", "delete damaged backups", Conflict):
-        return client.call(rpc.DELETE_DAMAGED_STATES, request).snapshot_count
+    return client.call(rpc.DELETE_DAMAGED_STATES, request).snapshot_count
 
 
 def wait_states_deleted(client: Client, target: str, timeout_s: float) -> None:

@@ -4,19 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 
-from cloudless.client.operations.feature_level import fetch_feature_level
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.rpc_catalog import CLONE_VOLUME
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict, MethodNotAllowed
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_restore_pb2 import CloneVolumeRequest
@@ -43,22 +37,12 @@ def start_clone(
         share_data=share_data,
         allow_outbound=allow_outbound,
     )
-    require_time_support(client, at_ms)
-    with require_version("0.12", "clone a volume"):
-        return client.call(CLONE_VOLUME, request).order
-
-
-def require_time_support(client: Client, at_ms: int) -> None:
-    """An older coordinator would ignore the time, and copy the newest data."""
-    if at_ms and not has_reached(fetch_feature_level(client), feature_gates.WAL_STREAMING):
-        raise Conflict("--at requires feature level 0.13", hint="run `cloudless upgrade`, and finish the upgrade")
+    return client.call(CLONE_VOLUME, request).order
 
 
 def describe_foreign_clones(client: Client, namespaces: Sequence[str]) -> list[str]:
     """Name the volumes in `namespaces` that were cloned from outside them."""
-    volumes: list[PersistentVolume] = []
-    with suppress(MethodNotAllowed):  # A coordinator without volumes has no clones.
-        volumes = [volume for namespace in namespaces for volume in list_volumes(client, namespace)]
+    volumes = [volume for namespace in namespaces for volume in list_volumes(client, namespace)]
     return [
         f"{volume.namespace}/{volume.name} (a clone of {source.namespace}/{source.volume})"
         for volume in volumes

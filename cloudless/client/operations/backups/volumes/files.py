@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 from cloudless.client.operations.volumes.volume_export import Write, receive_data
 from cloudless.client.progress import report, report_step, warn
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.errors import Unavailable
@@ -37,7 +36,6 @@ def download_file(
     return summary
 
 
-@require_version("0.12", "read the files of a backup", alternative="use `backup restore --as` and `volume export`")
 def _read_summary(responses: Iterator[R]) -> pb.BackupPathSummary:
     try:
         summary = next(responses).summary

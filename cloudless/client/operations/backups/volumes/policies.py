@@ -9,7 +9,6 @@ from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.qualified_names import qualified
-from cloudless.errors import Conflict
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
 
@@ -19,11 +18,6 @@ def enable_backups(
     """Enable backups. `settings` contains fields of EnableVolumeBackupsRequest, and None keeps the current value."""
     request = pb.EnableVolumeBackupsRequest(namespace=namespace, volume=volume, **settings)
     response = client.call(rpc.ENABLE_VOLUME_BACKUPS, request)
-    if request.method not in ("", "auto") and not response.policy.method:
-        raise Conflict(
-            "backups are enabled, but the coordinator is older than version 0.12 and has ignored the method",
-            hint="upgrade the cluster, and run the command again",
-        )
     for warning in response.warnings:
         warn(warning)
     return response

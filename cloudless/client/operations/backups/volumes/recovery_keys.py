@@ -8,7 +8,7 @@ from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.rpc_method import Method
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.backups.recovery.key_replacement import ADDING
-from cloudless.errors import BackupError, MethodNotAllowed, WrongKey
+from cloudless.errors import BackupError, WrongKey
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 
 ADDITION_TIMEOUT_S = 3600.0
@@ -19,19 +19,13 @@ _REPLACE_RECOVERY_KEY: Method[pb.ReplaceRecoveryKeyRequest, pb.ReplaceRecoveryKe
 
 
 def get_replacement(client: Client) -> pb.GetKeyReplacementResponse:
-    try:
-        return client.call(rpc.GET_KEY_REPLACEMENT, pb.GetKeyReplacementRequest())
-    except MethodNotAllowed as error:
-        raise _build_outdated_error() from error
+    return client.call(rpc.GET_KEY_REPLACEMENT, pb.GetKeyReplacementRequest())
 
 
 def check_key(client: Client, key: str) -> pb.CheckRecoveryKeyResponse:
     """Test the key against all targets, and record that an admin has it. Raises WrongKey or BackupError."""
     request = pb.CheckRecoveryKeyRequest(recovery_key=key)
-    try:
-        result = client.call(rpc.CHECK_RECOVERY_KEY, request, timeout_s=max(client.timeout_s, TARGET_TEST_TIMEOUT_S))
-    except MethodNotAllowed as error:
-        raise _build_outdated_error() from error
+    result = client.call(rpc.CHECK_RECOVERY_KEY, request, timeout_s=max(client.timeout_s, TARGET_TEST_TIMEOUT_S))
     if not result.is_current:
         raise WrongKey(
             "this recovery key has been replaced" if result.is_replaced else "this is not the cluster's recovery key",
@@ -61,7 +55,3 @@ def wait_until_added(client: Client) -> pb.GetKeyReplacementResponse:
         return status.phase != ADDING, status, reason
 
     return wait_for(poll, ADDITION_TIMEOUT_S, "added to the backups: the new key")
-
-
-def _build_outdated_error() -> MethodNotAllowed:
-    return MethodNotAllowed("the coordinators are too old to test or replace the key", hint="run `cloudless upgrade`")

@@ -10,7 +10,6 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.progress import report_step
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import BackupError, Conflict
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
@@ -53,8 +52,7 @@ def undo_restore(
     """Start to undo a volume's last restore. The response omits the volumes that keep their restored data."""
     options = WriteOptions(request_id=request_id)
     request = pb.UndoVolumeRestoreRequest(options=options, namespace=namespace, name=name, only=only, dry_run=dry_run)
-    with require_version("0.12", "undo a restore", alternative="stop the tasks and use `cloudless volume adopt`"):
-        response = client.call(rpc.UNDO_VOLUME_RESTORE, request)
+    response = client.call(rpc.UNDO_VOLUME_RESTORE, request)
     volumes = _select_undone(name, list(response.volumes))
     del response.volumes[:]
     response.volumes.extend(volumes)

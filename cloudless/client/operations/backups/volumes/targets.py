@@ -8,7 +8,6 @@ from typing import Any
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.client.transport.old_coordinator import require_version
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -25,8 +24,6 @@ def set_target(client: Client, name: str, url: str, settings: Mapping[str, Any])
     response = client.call(rpc.SET_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, MOVE_TIMEOUT_S))
     for warning in response.warnings:
         warn(warning)
-    if request.check_parts and not any(info.check_parts for info in list_targets(client) if info.name == name):
-        warn("the coordinators are too old for partial checks, so each check reads all data; upgrade the cluster")
     return response
 
 
@@ -51,8 +48,7 @@ def resume_target(client: Client, name: str) -> None:
 
 
 def _set_pause(client: Client, name: str, duration_s: float) -> None:
-    with require_version("0.14", "pause a backup target", Conflict):
-        client.call(rpc.PAUSE_BACKUP_TARGET, pb.PauseBackupTargetRequest(name=name, duration_s=duration_s))
+    client.call(rpc.PAUSE_BACKUP_TARGET, pb.PauseBackupTargetRequest(name=name, duration_s=duration_s))
 
 
 def move_target(
@@ -60,8 +56,7 @@ def move_target(
 ) -> pb.MoveBackupTargetResponse:
     """Verify the copy of a target at `url`, and switch to it. `settings` is the same as for `set_target`."""
     request = pb.MoveBackupTargetRequest(target=pb.SetBackupTargetRequest(name=name, url=url, **settings), force=force)
-    with require_version("0.14", "move a backup target", Conflict):
-        response = client.call(rpc.MOVE_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, MOVE_TIMEOUT_S))
+    response = client.call(rpc.MOVE_BACKUP_TARGET, request, timeout_s=max(client.timeout_s, MOVE_TIMEOUT_S))
     for warning in response.warnings:
         warn(warning)
     return response

@@ -99,11 +99,7 @@ class ClusterRecovery:
         return cluster
 
     async def _adopt_key(self, source: RecoverySource) -> None:
-        """Continue with the caller's key if the state predates it. The state's own key may no longer open anything.
-
-        This also applies to a state of an earlier feature level, because the cluster has since reached a level at which
-        it could replace its key.
-        """
+        """Continue with the caller's key if the state predates it. The state's own key may no longer open anything."""
         key, view = source.recovery_key, self._access.view
         if not self._cluster.recovering or explain_malformed_key(key) or self._has_key(key):
             return

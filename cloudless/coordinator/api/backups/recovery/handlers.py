@@ -10,14 +10,13 @@ from typing import Any
 from cloudless.coordinator.api.backups.recovery.cluster_recovery import ClusterRecovery
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.volumes.targets import TargetCredentials, parse_url, validate_target
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.network.public_dns import zone_catalog
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
 from cloudless.core.text.recovery_keys import normalize_recovery_key
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, InvalidSpec
 from cloudless.offline.state_repositories import RecoverySource
 from cloudless.rpc.v1 import recovery_pb2 as pb
@@ -69,9 +68,7 @@ class RecoveryHandlers:
                 "cannot resume the cluster, because its recovery has not finished",
                 hint="wait for `cloudless node add --restore`, or run that command again if it was interrupted",
             )
-        resumed_at_ms = (
-            self._access.clock.wall_ms() if has_reached(view.cluster.feature_level, feature_gates.RESUME_TIME) else 0
-        )
+        resumed_at_ms = self._access.clock.wall_ms()
         message = "backups, schedules, heartbeats and DNS updates were resumed"
         change = Change(
             puts=(

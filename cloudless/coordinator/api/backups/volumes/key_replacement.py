@@ -8,14 +8,12 @@ from typing import Any
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, with_puts
 from cloudless.coordinator.backups.volumes.secrets import decrypt_credentials, decrypt_key_ring, encrypt_recovery_key
-from cloudless.core import feature_gates
 from cloudless.core.backups.recovery import key_replacement
 from cloudless.core.backups.recovery.target_layout import select_states
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.model import BackupTargetRecord
 from cloudless.core.plan import Change
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import require_level
 from cloudless.core.text.recovery_keys import explain_malformed_key, normalize_recovery_key
 from cloudless.errors import BackupError, Conflict, FieldViolation, InvalidSpec
 from cloudless.offline.state_repositories import RecoverySource, find_generations, select_generation
@@ -67,7 +65,6 @@ class KeyReplacementHandlers:
     ) -> pb.ReplaceRecoveryKeyResponse:
         key = _parse_key(request.recovery_key)
         view = await self._access.read_view(ReadOptions(), context)
-        require_level(view, "replacements of the recovery key", feature_gates.KEY_REPLACEMENT)
         generation_min = catalog.get_generation(view)
         for target in catalog.list_targets(view):
             with suppress(BackupError):  # A broken target must not delay the response to a leak.

@@ -17,7 +17,7 @@ from cloudless.coordinator.api.backups.volumes.volume_profiles import fetch_prof
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, deadline_s, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import allowed_namespaces
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.methods import method_notes, method_selection
 from cloudless.core.backups.methods.method_advice import Profiles
 from cloudless.core.backups.methods.preset_checks import PresetResult, add_obstacles, list_untested_warnings
@@ -31,7 +31,7 @@ from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.protection.host_paths import is_excludable, plan_exclusion
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import record_unchanged, require_level
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.core.volumes.names import is_valid_name
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec
@@ -152,7 +152,6 @@ class PolicyHandlers:
         elif not catalog.list_targets(view) and len(view.nodes) <= 1:
             raise Conflict(f"cannot enable backups: {placement.NO_DESTINATION}", hint=placement.NO_DESTINATION_HINT)
         if request.method and policy.method:
-            require_level(view, "backup methods", feature_gates.BACKUP_METHODS)
             method_selection.require_suitable_method(view, policy, profiles)
         selected = list(method_selection.select_methods(view, policy, profiles, request.wal_volumes))
         policies = (selected or [policy]) if policy.volume else [policy, *selected]
@@ -163,7 +162,7 @@ class PolicyHandlers:
     def _copy_policy(self, view: View, namespace: str, volume: str) -> BackupPolicy:
         inherited = catalog.resolve_policy(view, namespace, volume)
         if inherited == BackupPolicy():  # no policy has been stored
-            inherited = replace(inherited, uses_target_verify_interval=methods.has_methods(view))
+            inherited = replace(inherited, uses_target_verify_interval=True)
         now_ms = self._access.clock.wall_ms()
         return replace(inherited, namespace=namespace, volume=volume, inherits=False, updated_at_ms=now_ms)
 
@@ -208,8 +207,6 @@ def _apply_settings(view: View, existing: BackupPolicy, request: Any) -> BackupP
     updates |= {name: tuple(getattr(request, name).args) for name in COMMAND_FIELDS if request.HasField(name)}
     if request.HasField("method") or updates.get("dump_command"):
         updates["method"] = "" if request.method == methods.AUTO else request.method
-    if request.hourly:
-        require_level(view, "hourly backups", feature_gates.HOURLY_BACKUPS)
     if request.hourly or "schedule" in updates:
         updates["hourly"] = request.hourly
     if "verify_interval_s" in updates:

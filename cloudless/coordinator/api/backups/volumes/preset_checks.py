@@ -19,7 +19,7 @@ from cloudless.rpc.v1.agent_backup_pb2_grpc import AgentBackupServiceStub
 async def check_presets(
     view: View, dialer: Dialer, checks: Iterable[PresetCheck], timeout_s: float
 ) -> list[PresetResult]:
-    """A stopped service, an offline node and an older agent each cause a result with an `error`."""
+    """A stopped service or an offline node causes a result with an `error`."""
     return await asyncio.gather(*(_check_preset(view, dialer, check, timeout_s) for check in checks))
 
 

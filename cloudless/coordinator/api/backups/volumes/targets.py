@@ -21,7 +21,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, WriteResult, s
 from cloudless.coordinator.backups.volumes.agent_calls import BackupAgents
 from cloudless.coordinator.backups.volumes.secrets import decrypt_key_ring, with_credentials
 from cloudless.coordinator.backups.volumes.target_probe import ProbeResult, TargetProbe
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.recovery.state_checks import request_deletion
 from cloudless.core.backups.recovery.target_moves import is_move, list_source_nodes
@@ -44,8 +44,7 @@ from cloudless.core.model import BackupTargetRecord
 from cloudless.core.name_patterns import PLAIN_NAME, PLAIN_NAME_DESCRIPTION
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state import View
-from cloudless.core.state.cluster_view import feature_level_of, record_unchanged
-from cloudless.core.versions import has_reached
+from cloudless.core.state.cluster_view import record_unchanged
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec
 from cloudless.rpc.v1 import common_pb2
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
@@ -128,7 +127,7 @@ class TargetHandlers:
             *_list_credential_warnings(target, credentials, pruning),
             *_list_side_effects(view, target),
         ]
-        if is_s3(target.url) and has_reached(feature_level_of(view), feature_gates.VERSION_ACCESS):
+        if is_s3(target.url):
             tested = [credentials, pruning] if pruning else [credentials]
             target = replace(target, version_access=await probe_version_access(target, tested))
         return _TestedTarget(target, probe, warnings)
@@ -198,8 +197,7 @@ class TargetHandlers:
         online = [node.id for node in view.nodes.values() if node.reachable and not node.spec.taints]
         node_ids = list(dict.fromkeys((*sorted(with_volumes), *sorted(online))))[:PROBED_NODES_MAX]
         existing = catalog.find_target(view, target.name)
-        can_move = has_reached(feature_level_of(view), feature_gates.TARGET_MOVES)
-        if can_move and existing is not None and not has_same_address(existing, target):
+        if existing is not None and not has_same_address(existing, target):
             open_previous = partial(self._context.backup_repositories.open_path, existing, generation=0)
             probe = replace(probe, open_previous=open_previous)
             node_ids = list(dict.fromkeys((*list_source_nodes(view, target.name), *node_ids)))

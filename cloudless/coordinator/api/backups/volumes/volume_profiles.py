@@ -22,7 +22,7 @@ MEASURING_SHARE = 0.6
 async def fetch_profiles(
     view: View, dialer: Dialer, volumes: Sequence[VolumeRecord], timeout_s: float
 ) -> dict[str, VolumeProfile]:
-    """Return the profiles by volume ID, except for nodes that do not respond. An older agent reports only the size."""
+    """Return the profiles by volume ID, except for nodes that do not respond."""
     profiles: dict[str, VolumeProfile] = {}
 
     async def fetch(node_id: str) -> None:
@@ -35,8 +35,6 @@ async def fetch_profiles(
             for volume_id in volume_ids:
                 if volume_id in response.profiles:
                     profiles[volume_id] = codec.from_message(response.profiles[volume_id], VolumeProfile)
-                elif volume_id in response.size_bytes:
-                    profiles[volume_id] = VolumeProfile(disk_bytes=response.size_bytes[volume_id])
 
     node_ids = {volume.node_id for volume in volumes}
     await asyncio.gather(*(fetch(node.id) for node in view.nodes.values() if node.reachable and node.id in node_ids))

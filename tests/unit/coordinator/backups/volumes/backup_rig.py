@@ -202,12 +202,8 @@ class Rig:
         finally:
             self.active.remove(step)
 
-    async def upgrade(self, level="0.12", has_old_agent=False):
+    async def upgrade(self, level):
         await self.put(keys.CLUSTER, replace(self.view.cluster, feature_level=level))
-        if has_old_agent:
-            info = self.view.nodes["n1"].info
-            capabilities = tuple(name for name in info.capabilities if name != "fields-of-0.12")
-            await self.put(keys.node_info("n1"), replace(info, capabilities=capabilities))
 
     def now_ms(self):
         return CLOCK.wall_ms() + 1000 * self.skipped_s
@@ -327,7 +323,7 @@ async def backup_rig(directory):
     """Yield a cluster with the nodes n1 and n2, and the volume `data` of the workload `db` on n1."""
     async with serving(directory) as service:
         rig = Rig(service)
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.9"))
+        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level="0.15"))
         for node_id in ("n1", "n2"):
             await rig.put(keys.node_info(node_id), build_node(node_id, agent_id=f"disk-{node_id}"))
             await rig.set_online(node_id, True)

@@ -3,12 +3,10 @@
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from cloudless.core import keys
 from cloudless.core.backups.volumes.catalog import resolve_policy
-from cloudless.core.model import ClusterRecord, VolumeProfile
+from cloudless.core.model import VolumeProfile
 from cloudless.core.volumes.volume_lookup import find_volume
 from tests.unit.coordinator.backups.volumes.backup_rig import backup_rig
-from tests.unit.coordinator.identity.serving import CLUSTER_ID
 
 GB = 10**9
 FILES = VolumeProfile(method="freeze", disk_bytes=10 * GB, file_count=900, staging_bytes=99 * GB, pool_bytes=95 * GB)
@@ -17,9 +15,8 @@ NO_ROOM = {"staging_bytes": GB, "pool_bytes": 0}
 
 
 @asynccontextmanager
-async def method_rig(directory, profile, level="0.12"):
+async def method_rig(directory, profile):
     async with backup_rig(directory) as rig:
-        await rig.put(keys.CLUSTER, ClusterRecord(id=CLUSTER_ID, feature_level=level))
         await rig.add_target()
         rig.profiles = {"default-data": profile} if profile else {}
         yield rig

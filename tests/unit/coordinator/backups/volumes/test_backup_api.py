@@ -268,7 +268,6 @@ async def test_the_backups_of_replaced_data_are_listed_with_the_command_that_del
 async def test_the_status_has_the_schedule_that_applies_to_each_volume(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
-        await rig.put(keys.CLUSTER, replace(rig.view.cluster, feature_level="0.13"))
         await rig.enable(hourly=True)
         policy = catalog.resolve_policy(rig.view, "default", "data")
         (info,) = (await rig.call("ListVolumeBackups")).repositories

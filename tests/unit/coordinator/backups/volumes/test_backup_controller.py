@@ -1,13 +1,15 @@
 """The leader's schedule, verification, retention and error handling for volume backups."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless import errors
 from cloudless.coordinator.api.backups.volumes.volume_ages import add_backup_times
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
-from cloudless.core.backups.volumes.catalog import find_repository, list_repositories
-from cloudless.core.model import ClusterRecord, HeldVolume, RestoreSource, VolumeMove, VolumeRestore
+from cloudless.core.backups.volumes.catalog import find_repository, list_repositories, repository_key
+from cloudless.core.model import HeldVolume, RestoreSource, VolumeMove, VolumeRestore
 from cloudless.core.monitoring.doctor.finding import Severity
 from cloudless.core.monitoring.doctor.problem_rules import merge_problems
 from cloudless.core.monitoring.problems.problem_list import select_for_namespace
@@ -101,13 +103,15 @@ async def test_failure_is_reported_and_retried_with_backoff(tmp_path, step, erro
 
 
 @virtually
-async def test_next_leader_repeats_an_interrupted_backup(tmp_path):
+async def test_next_leader_repeats_an_interrupted_backup_whose_record_has_no_attempt(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.add_target()
         await rig.call("RunVolumeBackup", volume="data")
         async with rig.lead():
             await eventually(lambda: rig.repository.backup.phase == "uploading")
         assert rig.repository.backup.completed == 0
+        interrupted = replace(rig.repository, backup=replace(rig.repository.backup, attempt=None))
+        await rig.put(repository_key(interrupted), interrupted)
         await rig.settle()
         assert [(other.adopted, other.verified_on) for other in rig.repository.snapshots] == [(True, ""), (False, "n2")]
         assert (rig.repository.backup.completed, rig.repository.backup.phase) == (1, "")
@@ -147,7 +151,7 @@ async def test_dead_node_is_the_cause_of_its_backup_problems(tmp_path):
 @virtually
 async def test_verified_backup_survives_failing_checks(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect(**KEEP_ONE)
+        await rig.protect(verify_interval_s=0, **KEEP_ONE)
         (verified,) = rig.stored_snapshots
         rig.faults["verify"] = errors.BackupVerificationFailed("the check command failed")
         for _ in range(3):
@@ -161,7 +165,7 @@ async def test_verified_backup_survives_failing_checks(tmp_path):
 @virtually
 async def test_replacement_does_not_push_out_the_backups_of_the_old_data(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect(**KEEP_ONE)
+        await rig.protect(verify_interval_s=0, **KEEP_ONE)
         old = rig.repository
         await rig.put_volume(id="empty")
         assert not describe_volume(rig, "empty").HasField("last_backup_at_ms")
@@ -192,7 +196,7 @@ async def test_moved_volume_keeps_its_repository(tmp_path):
 @virtually
 async def test_nothing_is_removed_while_a_restore_reads_the_repository(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect()
+        await rig.protect(verify_interval_s=0)
         await rig.settle(DAY_S)
         source = RestoreSource(
             repository_id=rig.repository.id, snapshot_id=rig.repository.snapshots[0].id, volume="data"
@@ -214,7 +218,7 @@ async def test_append_only_target_is_pruned_only_with_the_pruning_credentials(tm
         with pytest.raises(errors.TargetFailed, match="append-only"):
             await rig.add_target(credentials=APPENDER)
         await rig.add_target(credentials=APPENDER, append_only=True)
-        await rig.enable(**KEEP_ONE)
+        await rig.enable(verify_interval_s=0, **KEEP_ONE)
         for _ in range(3):
             await rig.settle(DAY_S)
         with pytest.raises(errors.Conflict, match="append-only"):
@@ -233,7 +237,7 @@ async def test_append_only_target_is_pruned_only_with_the_pruning_credentials(tm
 @virtually
 async def test_failed_pruning_is_reported_and_does_not_stop_backups(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect(**KEEP_ONE)
+        await rig.protect(verify_interval_s=0, **KEEP_ONE)
         rig.faults["prune"] = errors.RepositoryLocked("a stale lock")
         for _ in range(2):
             await rig.settle(DAY_S)
@@ -265,7 +269,7 @@ async def test_paused_cluster_does_not_touch_the_target(tmp_path, drill, hint):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
         before = rig.repository
-        cluster = ClusterRecord(id=rig.view.cluster.id, feature_level="0.9", automation_paused=True, drill=drill)
+        cluster = replace(rig.view.cluster, automation_paused=True, drill=drill)
         await rig.put(keys.CLUSTER, cluster)
         await rig.settle(30 * DAY_S)
         assert (rig.repository, rig.problems) == (before, {})
@@ -347,19 +351,17 @@ async def test_slow_image_upload_does_not_delay_the_other_volumes(tmp_path):
             assert not rig.repository.backup.finished_at_ms
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
 @virtually
-async def test_the_start_and_the_code_of_a_failure_are_stored_only_after_the_upgrade(tmp_path, is_upgraded):
+async def test_the_start_and_the_code_of_a_failure_are_stored(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
-        await rig.upgrade("0.12" if is_upgraded else "0.11")
         rig.faults["open"] = errors.TargetUnreachable("the cause").with_reason("target-data-missing")
         await rig.call("RunVolumeBackup", volume="data")
         await rig.settle()
         first = rig.repository.backup
         await rig.settle(300)
         assert rig.repository.backup.failures > first.failures == 1
-        expected = (first.finished_at_ms, "target-data-missing") if is_upgraded else (0, "")
+        expected = (first.finished_at_ms, "target-data-missing")
         assert (rig.problems["failed"].since_ms, rig.repository.backup.reason_code) == expected
 
 
@@ -379,7 +381,6 @@ async def test_a_failure_after_a_restore_mentions_the_earlier_backups(tmp_path):
 async def test_a_backup_that_a_restore_superseded_is_no_failure_after_the_undo(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
-        await rig.upgrade("0.13")
         original = rig.repository
         await rig.call("RunVolumeBackup", volume="data")
         await rig.put_volume(id="restored")

@@ -1,4 +1,4 @@
-"""The RPCs of release 0.9 store nothing during an upgrade, and keep the backups of namespaces apart."""
+"""The backup RPCs store nothing if there is nothing to change, and keep the backups of namespaces apart."""
 
 import inspect
 from contextlib import nullcontext
@@ -11,11 +11,9 @@ from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.coordinator.api.backups.recovery.handlers import RecoveryHandlers
 from cloudless.coordinator.api.backups.volumes import backups, export, files, policies, recovery_key, restores, targets
 from cloudless.coordinator.api.monitoring.notifications import NotificationHandlers
-from cloudless.coordinator.api.runs import RunHandlers
 from cloudless.coordinator.identity.request_attributes import find_facts
-from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, authorize
-from cloudless.core.model import ClusterRecord, Role
+from cloudless.core.model import Role
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_backup_pb2, volume_restore_pb2
 from tests.harness.virtual_time import virtually
@@ -24,7 +22,6 @@ from tests.unit.coordinator.identity.serving import context
 
 HANDLERS = (
     NotificationHandlers,
-    RunHandlers,
     RecoveryHandlers,
     backups.VolumeBackupHandlers,
     export.ExportHandler,
@@ -35,15 +32,7 @@ HANDLERS = (
     targets.TargetHandlers,
 )
 TARGET = {"url": "s3://bucket/prefix", "credentials": WRITER}
-UPGRADE = (Conflict, "upgrade --finish")
 WRITES = [
-    (rpc.SET_BACKUP_TARGET, {"name": "offsite", **TARGET}, UPGRADE),
-    (rpc.ENABLE_VOLUME_BACKUPS, {}, UPGRADE),
-    (rpc.DISABLE_VOLUME_BACKUPS, {}, UPGRADE),
-    (rpc.RUN_VOLUME_BACKUP, {"volume": "data"}, UPGRADE),
-    (rpc.UNDO_VOLUME_RESTORE, {"name": "data"}, UPGRADE),
-    (rpc.START_RUN, {"name": "db"}, UPGRADE),
-    (rpc.SET_DESTINATION, {"name": "ping", "url": "https://example.test/ping", "heartbeat": True}, UPGRADE),
     (rpc.DELETE_DESTINATION, {"name": "ping"}, (NotFound, "ping")),
     (rpc.DELETE_BACKUP_TARGET, {"name": "offsite"}, (NotFound, "offsite")),
     (rpc.DELETE_VOLUME_BACKUPS, {"volume": "data", "all": True}, (NotFound, "no matching backups")),
@@ -69,9 +58,8 @@ async def call(rig, method, **fields):
 
 
 @virtually
-async def test_nothing_is_stored_before_the_upgrade_is_finished(tmp_path):
+async def test_a_request_without_an_object_stores_nothing(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.put(keys.CLUSTER, ClusterRecord(id=rig.view.cluster.id, feature_level="0.8"))
         revision = rig.view.revision
         for method, fields, rejection in WRITES:
             with pytest.raises(rejection[0], match=rejection[1]) if rejection else nullcontext():

@@ -102,9 +102,6 @@ async def test_unsuitable_methods_are_rejected(tmp_path):
         for fields in ({"method": "zip"}, {"volume": ""}, {"dump_command": {"args": ["dump"]}}):
             with pytest.raises(InvalidSpec):
                 await rig.enable(**{"method": "postgresql"} | fields)
-        await rig.put(keys.node_info("n1"), build_node("n1", agent_id="disk-n1", capabilities=("fields-of-0.11",)))
-        with pytest.raises(Conflict, match="older"):
-            await rig.enable(method="postgresql")
 
 
 @virtually
@@ -114,17 +111,6 @@ async def test_a_preset_does_not_replace_the_policy_of_plain_files(tmp_path):
         with pytest.raises(Conflict, match="no PostgreSQL database"):
             await rig.enable(method="postgresql")
         assert get_policy(rig).method == ""
-
-
-@virtually
-async def test_no_new_data_is_stored_during_an_upgrade(tmp_path):
-    async with method_rig(tmp_path, DATABASE, "0.11") as rig:
-        with pytest.raises(Conflict, match="upgrade --finish"):
-            await rig.enable(method="postgresql")
-        policy = (await rig.enable()).policy
-        await rig.settle()
-        assert rig.repository.snapshots
-        assert (policy.method, policy.uses_target_verify_interval, rig.repository.profile) == ("", False, None)
 
 
 @pytest.mark.parametrize(
@@ -275,17 +261,16 @@ async def test_one_command_covers_two_volumes_that_are_each_too_large_to_copy(tm
 
 @pytest.mark.parametrize("volume", ["data", ""])
 @pytest.mark.parametrize(
-    ("profile", "level", "method"),
+    ("profile", "method"),
     [
-        (DATABASE, "0.13", "postgresql"),
-        (DATABASE, "0.12", ""),
-        (replace(DATABASE, has_other_data=True), "0.13", ""),
-        (replace(FILES, file_count=10**7), "0.13", ""),
+        (DATABASE, "postgresql"),
+        (replace(DATABASE, has_other_data=True), ""),
+        (replace(FILES, file_count=10**7), ""),
     ],
 )
 @virtually
-async def test_suspended_backups_switch_only_to_a_dump_that_covers_all_data(tmp_path, volume, profile, level, method):
-    async with method_rig(tmp_path, FILES, level) as rig:
+async def test_suspended_backups_switch_only_to_a_dump_that_covers_all_data(tmp_path, volume, profile, method):
+    async with method_rig(tmp_path, FILES) as rig:
         await rig.enable(volume)
         rig.profiles["default-data"] = profile
         rig.faults["freeze"] = FreezeTimeout("too slow")
@@ -298,7 +283,7 @@ async def test_suspended_backups_switch_only_to_a_dump_that_covers_all_data(tmp_
 
 @virtually
 async def test_a_dump_that_another_image_cannot_load_names_the_image_that_wrote_it(tmp_path):
-    async with method_rig(tmp_path, DATABASE, "0.13") as rig:
+    async with method_rig(tmp_path, DATABASE) as rig:
         for key, record in build_running_task("db", image="db:1", registry_digest="sha256:1234"):
             await rig.put(key, record)
         await rig.enable()
@@ -311,7 +296,7 @@ async def test_a_dump_that_another_image_cannot_load_names_the_image_that_wrote_
 @pytest.mark.parametrize("node_id", ["n1", "n2"])
 @virtually
 async def test_reading_a_backup_on_a_full_node_does_not_hide_a_failed_replay(tmp_path, node_id):
-    async with method_rig(tmp_path, FILES, "0.13") as rig:
+    async with method_rig(tmp_path, FILES) as rig:
         await rig.enable()
         rig.faults = {node_id: BackupError("cannot use the archived log: no"), "unpack": InsufficientDiskSpace("full")}
         await rig.settle()
@@ -320,7 +305,7 @@ async def test_reading_a_backup_on_a_full_node_does_not_hide_a_failed_replay(tmp
 
 @virtually
 async def test_only_a_replay_ends_the_failure_of_a_replay(tmp_path):
-    async with method_rig(tmp_path, FILES, "0.13") as rig:
+    async with method_rig(tmp_path, FILES) as rig:
         await rig.enable(schedule="@yearly")
         await rig.settle()
         archive = WalArchive(streams=(WalStream(id="w1", archived_until_ms=rig.now_ms()),))

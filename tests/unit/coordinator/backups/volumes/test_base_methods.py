@@ -46,7 +46,6 @@ async def archive_log(rig):
     await rig.put(repository_key(rig.repository), replace(rig.repository, wal=archive))
 
 
-@pytest.mark.parametrize("level", ["0.13", "0.14"])
 @pytest.mark.parametrize(
     ("profile", "method", "timeout_s", "cost"),
     [
@@ -58,10 +57,8 @@ async def archive_log(rig):
     ],
 )
 @virtually
-async def test_a_large_database_gets_a_base_whose_cost_the_plan_names(
-    tmp_path, level, profile, method, timeout_s, cost
-):
-    async with method_rig(tmp_path, profile, level) as rig:
+async def test_a_large_database_gets_a_base_whose_cost_the_plan_names(tmp_path, profile, method, timeout_s, cost):
+    async with method_rig(tmp_path, profile) as rig:
         notes = " ".join(plan(rig).backup_notes)
         assert (cost in notes, bool(notes)) == (True, bool(cost))
         for _ in range(2):
@@ -71,12 +68,12 @@ async def test_a_large_database_gets_a_base_whose_cost_the_plan_names(
         assert rig.agents.backups[0].freeze_timeout_s == timeout_s
         assert list_assignments(rig.view, 0)[0].policy.schedule == "0 3 * * *"
         assert (plan(rig).obstacle, get_volume(rig).switch) == ("", None)
-        assert get_policy(rig).inherits == (bool(cost) and level == "0.14")
+        assert get_policy(rig).inherits == bool(cost)
 
 
 @virtually
 async def test_the_selected_timeout_outlasts_other_settings_for_all_volumes(tmp_path):
-    async with method_rig(tmp_path, LARGE, "0.14") as rig:
+    async with method_rig(tmp_path, LARGE) as rig:
         await protect(rig)
         await rig.enable("", keep_last=9)
         assert (get_policy(rig).keep_last, get_policy(rig).freeze_timeout_s) == (9, 60)
@@ -86,7 +83,7 @@ async def test_the_selected_timeout_outlasts_other_settings_for_all_volumes(tmp_
 
 @virtually
 async def test_the_base_includes_the_volumes_that_are_captured_with_the_database(tmp_path):
-    async with method_rig(tmp_path, SMALL, "0.14") as rig:
+    async with method_rig(tmp_path, SMALL) as rig:
         await rig.put_volume("files")
         await rig.put_workload(claim("data"), claim("files"))
         rig.profiles["default-files"] = replace(FILES, disk_bytes=90 * GB)
@@ -96,7 +93,7 @@ async def test_the_base_includes_the_volumes_that_are_captured_with_the_database
 
 @virtually
 async def test_the_plan_admits_that_a_huge_database_is_dumped(tmp_path):
-    async with method_rig(tmp_path, replace(DATABASE, disk_bytes=90 * GB, database_bytes=90 * GB), "0.14") as rig:
+    async with method_rig(tmp_path, replace(DATABASE, disk_bytes=90 * GB, database_bytes=90 * GB)) as rig:
         assert "--method snapshot`, which restarts" in plan(rig).obstacle
         await protect(rig)
         assert get_policy(rig).method == "postgresql"
@@ -112,7 +109,7 @@ async def test_the_plan_admits_that_a_huge_database_is_dumped(tmp_path):
 )
 @virtually
 async def test_an_existing_dump_is_kept_and_the_advice_needs_no_restart(tmp_path, profile, options):
-    async with method_rig(tmp_path, profile, "0.14") as rig:
+    async with method_rig(tmp_path, profile) as rig:
         await rig.enable(method="postgresql", hourly=True)
         await rig.enable("", wal_volumes=["data"])
         assert (get_policy(rig).method, options in plan(rig).obstacle) == ("postgresql", True)
@@ -120,14 +117,14 @@ async def test_an_existing_dump_is_kept_and_the_advice_needs_no_restart(tmp_path
 
 @virtually
 async def test_selecting_a_dump_warns_about_the_end_of_the_recovery(tmp_path):
-    async with method_rig(tmp_path, SMALL, "0.13") as rig:
+    async with method_rig(tmp_path, SMALL) as rig:
         await stream(rig)
         assert "no point-in-time recovery" in str((await rig.enable(method="postgresql")).warnings)
 
 
 @virtually
 async def test_a_streamed_database_that_outgrows_its_method_is_reported_and_never_dumped(tmp_path):
-    async with method_rig(tmp_path, SMALL, "0.13") as rig:
+    async with method_rig(tmp_path, SMALL) as rig:
         await stream(rig)
         await rig.enable()
         rig.profiles["default-data"] = replace(LARGE, staging_bytes=6 * GB)

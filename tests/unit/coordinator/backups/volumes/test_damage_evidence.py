@@ -9,15 +9,11 @@ from cloudless import errors
 from cloudless.core import keys
 from cloudless.core.backups.recovery.state_backups import get_status
 from cloudless.core.backups.recovery.state_checks import record_check, record_failed_check
-from cloudless.core.backups.volumes.catalog import get_target, repository_key
+from cloudless.core.backups.volumes.catalog import get_target, list_targets, repository_key
 from cloudless.core.backups.volumes.transitions import update_snapshots
 from cloudless.core.monitoring.problems.recovery_problems import find_recovery_problems
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.backups.volumes.backup_rig import APPENDER, DAY_S, KEEP_ONE, WRITER, backup_rig
-
-
-async def finish_upgrade(rig):
-    await rig.put(keys.CLUSTER, replace(rig.view.cluster, feature_level="0.12"))
 
 
 async def verify(rig):
@@ -33,7 +29,6 @@ def list_marked(rig):
 @virtually
 async def test_a_damaged_backup_is_replaced_and_kept_until_a_user_deletes_it(tmp_path, damage):
     async with backup_rig(tmp_path) as rig:
-        await finish_upgrade(rig)
         await rig.protect(**KEEP_ONE)
         (damaged,) = rig.stored_snapshots
         if damage == "corrupted":
@@ -57,7 +52,7 @@ async def test_a_damaged_backup_is_replaced_and_kept_until_a_user_deletes_it(tmp
 @virtually
 async def test_a_nodes_report_of_damage_only_causes_a_check(tmp_path, step):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect()
+        await rig.protect(verify_interval_s=0)
         rig.faults[step] = errors.CorruptBackup("a truncated read")
         await rig.settle(DAY_S)
         assert (rig.checks, list_marked(rig), rig.repository.damage) == (["1/1"], [], "")
@@ -77,7 +72,7 @@ async def test_an_unmounted_disk_in_the_server_is_not_damage(tmp_path):
 
 @pytest.mark.parametrize("deleting", [False, True])
 @virtually
-async def test_a_false_mark_of_an_earlier_release_is_cleared(tmp_path, deleting):
+async def test_a_false_mark_in_a_stored_record_is_cleared(tmp_path, deleting):
     async with backup_rig(tmp_path) as rig:
         await rig.protect()
         before, mark = rig.repository.snapshots, "some of its data in the target is corrupted or missing"
@@ -93,7 +88,6 @@ async def test_a_false_mark_of_an_earlier_release_is_cleared(tmp_path, deleting)
 @virtually
 async def test_the_parts_rotate_and_an_inconclusive_check_is_repeated(tmp_path, target):
     async with backup_rig(tmp_path) as rig:
-        await finish_upgrade(rig)
         await rig.add_target(check_parts=2, **target)
         await rig.enable()
         await rig.settle()
@@ -123,9 +117,8 @@ async def test_damage_in_an_append_only_target_is_confirmed_once(tmp_path):
 async def test_only_new_s3_targets_read_less_by_default(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.add_target()
-        with pytest.raises(errors.Conflict, match="upgrade --finish"):
-            await rig.add_target(check_parts=4)
-        await finish_upgrade(rig)
+        (target,) = list_targets(rig.view)
+        await rig.put(keys.backup_target(target.name), replace(target, check_parts=0, verify_interval_s=0.0))
         assert "session token" in (await rig.add_target(credentials=WRITER | {"s3_session_token": "t"})).warnings[0]
         await rig.add_target(name="new", url="s3://another")
         await rig.add_target(name="directory", url=str(tmp_path))
@@ -137,7 +130,7 @@ async def test_only_new_s3_targets_read_less_by_default(tmp_path):
 @virtually
 async def test_nothing_expires_while_a_policy_is_unreadable(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.protect(volume="", **KEEP_ONE)
+        await rig.protect(volume="", verify_interval_s=0, **KEEP_ONE)
         with patch.dict(rig.view.quarantined, {keys.backup_policy("default", "data"): None}):
             await rig.settle(8 * DAY_S)
             assert len(rig.stored_snapshots) == 2
@@ -148,11 +141,10 @@ async def test_nothing_expires_while_a_policy_is_unreadable(tmp_path):
 @virtually
 async def test_the_deletion_of_damaged_states_stays_pending_until_a_check_completes_it(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await finish_upgrade(rig)
         await rig.add_target()
 
         async def record(transition, result):
-            status = transition(rig.view, get_status(rig.view, get_target(rig.view, "offsite")), rig.now_ms(), result)
+            status = transition(get_status(rig.view, get_target(rig.view, "offsite")), rig.now_ms(), result)
             await rig.put(keys.state_backup("offsite"), status)
             problems = find_recovery_problems(rig.view, rig.now_ms(), restricted=False)
             return status.deleting_ids, {problem.kind.removeprefix("state-backup-") for problem in problems}

@@ -64,7 +64,6 @@ async def test_the_state_of_a_project_with_backups_is_never_deferred(tmp_path):
 @virtually
 async def test_a_new_leader_adopts_the_running_upload_before_a_waiting_one_starts(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.upgrade()
         await rig.put_volume("b")
         await rig.put_workload(claim("b"), name="b")
         await rig.add_target()

@@ -25,9 +25,8 @@ async def change_leaders(rig, until, term_s=10, **options):
     pytest.fail(f"no progress: {rig.repository}")
 
 
-async def lose_leader_during(rig, step, **upgrade):
+async def lose_leader_during(rig, step):
     rig.durations_s.setdefault(step, 60)
-    await rig.upgrade(**upgrade)
     await rig.add_target()
     await rig.enable()
     async with rig.lead():
@@ -39,7 +38,6 @@ async def lose_leader_during(rig, step, **upgrade):
 @virtually
 async def test_every_step_starts_once_although_it_outlasts_the_terms(tmp_path, new_term):
     async with backup_rig(tmp_path) as rig:
-        await rig.upgrade()
         await rig.put_volume("wal")
         await rig.put_workload(claim("data"), claim("wal"))
         await rig.add_target()
@@ -160,20 +158,9 @@ async def test_step_of_a_crashed_coordinator_is_repeated(tmp_path):
         assert (len(rig.repository.snapshots), rig.problems) == (1, {})
 
 
-@pytest.mark.parametrize(("upgrade", "restarts"), [({"has_old_agent": True}, 1), ({"level": "0.11"}, 0)])
-@virtually
-async def test_backup_restarts_with_an_older_agent_or_feature_level(tmp_path, upgrade, restarts):
-    async with backup_rig(tmp_path) as rig:
-        await lose_leader_during(rig, "backup", **upgrade)
-        assert (rig.active, rig.repository.backup.attempt is None) == ([], "level" in upgrade)
-        await rig.settle()
-        assert (rig.starts["backup"], rig.repository.backup.restarts) == (2, restarts)
-
-
 @virtually
 async def test_pruning_waits_for_an_adopted_backup_and_does_not_starve_the_next_one(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.upgrade()
         await rig.protect()
         await rig.settle(DAY_S)
         rig.durations_s = {"backup": 60, "prune": 60}
@@ -191,7 +178,6 @@ async def test_pruning_waits_for_an_adopted_backup_and_does_not_starve_the_next_
 @virtually
 async def test_crash_while_the_state_is_saved_does_not_repeat_the_backup(tmp_path):
     async with backup_rig(tmp_path) as rig:
-        await rig.upgrade()
         await rig.add_target()
         await rig.enable()
         await change_leaders(rig, lambda: rig.repository.snapshots, save_state_s=60)
@@ -214,7 +200,6 @@ async def test_backup_that_fits_on_no_node_is_verified_by_reading(tmp_path):
 @virtually
 async def test_long_check_completes_without_repeating_the_restore(tmp_path, on_request):
     async with backup_rig(tmp_path) as rig:
-        await rig.upgrade()
         await rig.protect(schedule="@yearly", verify_interval_s=30 * DAY_S)
         rig.starts.clear()
         rig.durations_s["check"] = 100

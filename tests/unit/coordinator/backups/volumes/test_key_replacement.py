@@ -72,7 +72,6 @@ class Backups:
 @asynccontextmanager
 async def protected(directory, **target):
     async with backup_rig(directory) as rig:
-        await rig.upgrade("0.13")
         await rig.add_target(**target)
         await rig.enable()
         await rig.settle()
@@ -104,7 +103,6 @@ async def test_the_old_key_works_until_the_admin_has_proved_possession_of_the_ne
 @virtually
 async def test_a_copy_from_before_the_replacement_gets_the_new_key(tmp_path, is_finished):
     async with protected(tmp_path) as (rig, backups):
-        await rig.upgrade("0.14")
         copy_files(rig)
         await backups.replace_key()
         await (backups.finish() if is_finished else backups.lead())
@@ -119,7 +117,6 @@ async def test_a_copy_from_before_the_replacement_gets_the_new_key(tmp_path, is_
 @virtually
 async def test_a_replacement_waits_for_a_pause_and_continues_right_after_it(tmp_path):
     async with protected(tmp_path) as (rig, backups):
-        await rig.upgrade("0.14")
         await backups.replace_key()
         await pause(rig, 3600)
         replacing = asyncio.create_task(backups.lead(730))
@@ -185,16 +182,13 @@ async def test_a_failure_is_reported_and_a_second_replacement_removes_both_earli
 
 @virtually
 async def test_an_exposed_key_cannot_become_the_new_key(tmp_path):
-    async with protected(tmp_path) as (rig, backups):
+    async with protected(tmp_path) as (_, backups):
         with pytest.raises(Conflict, match="had before"):
             await backups.replace_key(backups.old)
         await backups.replace_key()
         for key in (backups.old, NEW):
             with pytest.raises(Conflict, match="had before"):
                 await backups.replace_key(key, leaked=True)
-        await rig.upgrade("0.12")
-        with pytest.raises(Conflict, match="feature level"):
-            await backups.replace_key(NEWER)
 
 
 @virtually

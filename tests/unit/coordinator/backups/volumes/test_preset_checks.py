@@ -39,13 +39,12 @@ async def test_a_stopped_service_gets_its_preset_and_a_warning(tmp_path, fields)
         assert (get_policy(rig).method, "could not be tested" in warning) == ("mysql", True)
 
 
-@pytest.mark.parametrize(("level", "method"), [("0.14", ""), ("0.13", "mysql")])
 @virtually
-async def test_the_leader_does_not_switch_to_a_preset_that_cannot_work(tmp_path, level, method):
-    async with method_rig(tmp_path, FILES, level) as rig:
+async def test_the_leader_does_not_switch_to_a_preset_that_cannot_work(tmp_path):
+    async with method_rig(tmp_path, FILES) as rig:
         await rig.enable()
         rig.profiles["default-data"] = MARIADB
         rig.preset_result = {"obstacle": OBSTACLE}
         rig.faults["freeze"] = FreezeTimeout("too slow")
         await rig.settle()
-        assert get_policy(rig).method == method
+        assert get_policy(rig).method == ""

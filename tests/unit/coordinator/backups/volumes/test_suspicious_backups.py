@@ -4,6 +4,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from cloudless.coordinator.backups.volumes import backup_job
 from cloudless.core.backups.recovery.volume_sources import select_backup
 from cloudless.core.backups.restores.backup_selection import select_newest
 from cloudless.core.backups.volumes.catalog import list_volumes_with_data, repository_key
@@ -17,9 +18,8 @@ FORGED_ID = "f" * 64
 
 
 @asynccontextmanager
-async def protected(directory, level="0.13"):
+async def protected(directory):
     async with backup_rig(directory) as rig:
-        await rig.upgrade(level)
         await rig.protect()
         yield rig
 
@@ -46,13 +46,17 @@ async def test_a_backup_that_the_cluster_did_not_request_is_reported_and_is_not_
         assert "unrequested" not in rig.problems
 
 
-@pytest.mark.parametrize("level", ["0.12", "0.13"])
+@pytest.mark.parametrize("starts_unsigned", [False, True])
 @virtually
-async def test_the_backups_that_a_restored_state_does_not_list_count_as_requested(tmp_path, level):
-    async with protected(tmp_path, level) as rig:
+async def test_the_backups_that_a_restored_state_does_not_list_count_as_requested(
+    tmp_path, monkeypatch, starts_unsigned
+):
+    if starts_unsigned:
+        monkeypatch.setattr(backup_job, "_build_run_id", lambda context: context.attempt.id)
+    async with protected(tmp_path) as rig:
         earlier = rig.repository
         await rig.settle(DAY_S)
-        await rig.upgrade("0.13")
+        monkeypatch.undo()
         await rig.settle(DAY_S)
         await rig.put(repository_key(earlier), earlier)
         await rig.settle(DAY_S)

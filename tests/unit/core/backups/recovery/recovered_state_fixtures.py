@@ -12,7 +12,7 @@ from tests.unit.core.orchestration.rollouts import CAPACITY
 def recover(stage, node_id="n0", **flags):
     """Rewrite the state as a recovery does, and add one new host."""
     cluster = stage.cluster
-    cluster.put(keys.CLUSTER, model.ClusterRecord(id="c", feature_level="0.9"))
+    cluster.put(keys.CLUSTER, model.ClusterRecord(id="c", feature_level="0.14"))
     rewrite = StateRewrite(target="offsite", saved_at_ms=1, node_ids=(node_id,), free_ports=False)
     records = {event.key: event.record for event in cluster.history if isinstance(event, StoredEntry)}
     for key in list(cluster.created):

@@ -55,9 +55,8 @@ def test_a_drill_cannot_be_resumed():
         RecoveryHandlers(Mock())._plan_resume(start_drill().cluster.machine)
 
 
-@pytest.mark.parametrize(("level", "resumed_at_ms"), [("0.11", 0), ("0.12", 7)])
-def test_a_real_recovery_records_when_it_was_resumed(level, resumed_at_ms):
-    view = Mock(cluster=model.ClusterRecord(id="c", feature_level=level, automation_paused=True))
+def test_a_real_recovery_records_when_it_was_resumed():
+    view = Mock(cluster=model.ClusterRecord(id="c", automation_paused=True))
     view.entries_of.return_value = {}
     handlers = RecoveryHandlers(Mock(**{"access.clock.wall_ms.return_value": 7}))
-    assert handlers._plan_resume(view).change.puts[0].record.resumed_at_ms == resumed_at_ms
+    assert handlers._plan_resume(view).change.puts[0].record.resumed_at_ms == 7

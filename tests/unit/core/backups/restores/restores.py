@@ -35,7 +35,7 @@ class RestoreStage(DataStage):
     @classmethod
     def backed_up(cls, volumes=(DATA,), replicas=1, labels=(), **spec):
         stage = cls()
-        stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.9"))
+        stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
         stage.cluster.put(keys.backup_target(TARGET.name), TARGET)
         for number in range(3):
             stage.cluster.add_node(f"n{number}", capacity=CAPACITY, agent_id=f"a{number}")

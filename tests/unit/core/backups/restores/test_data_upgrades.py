@@ -18,7 +18,7 @@ from cloudless.core.compose.releases.data_switches import (
     plan_rollback_switch,
     plan_upgrade_switch,
 )
-from cloudless.core.model import ClusterRecord, StateBackupStatus, UndoSnapshot
+from cloudless.core.model import StateBackupStatus, UndoSnapshot
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade
 from cloudless.core.model.storage.wal_archive import DatabaseImage
 from cloudless.core.orchestration import rollout_operations
@@ -66,7 +66,6 @@ class UpgradeStage(RestoreStage):
 @pytest.fixture
 def stage():
     stage = UpgradeStage.backed_up()
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.13"))
     stage.store(upgrades.start_upgrade(stage.view, "default", NAME, UPGRADE, "order", stage.now_ms)[0])
     return stage
 
@@ -254,9 +253,6 @@ def test_neither_the_image_nor_the_data_can_be_reverted_alone(stage, monkeypatch
 def test_a_conversion_for_another_c_library_is_tracked_like_a_new_version(upgraded):
     musl = DatabaseVersion(major="18", c_library="musl", image=DatabaseImage(reference="postgres:18-alpine"))
     upgrade = DataUpgrade(workload="web", old=replace(NEW, c_library="glibc"), new=musl)
-    with pytest.raises(Conflict, match=r"feature level 0\.14"):
-        upgrades.start_upgrade(upgraded.view, "default", NAME, upgrade, "order", upgraded.now_ms)
-    upgraded.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
     upgraded.store(upgrades.start_upgrade(upgraded.view, "default", NAME, upgrade, "order", upgraded.now_ms)[0])
     upgraded.convert()
     upgraded.switch(musl)

@@ -9,7 +9,7 @@ from cloudless.core.backups.recovery.volume_sources import find_restored_backup
 from cloudless.core.backups.restores.backup_selection import select_newest
 from cloudless.core.backups.restores.undo_requests import decide_undo
 from cloudless.core.backups.volumes.catalog import list_volumes_with_data
-from cloudless.core.model import ClusterRecord, RestorePhase, VolumeProtection
+from cloudless.core.model import RestorePhase, VolumeProtection
 from cloudless.core.volumes.lifecycle_operations import delete
 from cloudless.errors import Conflict
 from tests.unit.core.backups.restores.restores import RestoreStage, snapshot
@@ -19,7 +19,6 @@ from tests.unit.core.orchestration.volumes_fixtures import DATA
 
 def restore(**options):
     stage = RestoreStage.backed_up(volumes=(DATA, LOG))
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.12"))
     previous = stage.only().desired
     stage.request(**options)
     stage.finish()
@@ -99,11 +98,9 @@ def test_no_task_is_stopped_on_a_cordoned_node():
         undo(stage)
 
 
-@pytest.mark.parametrize(("level", "error"), [("0.11", "feature level"), ("0.12", "no completed restore")])
-def test_an_undo_needs_the_feature_level_and_a_restore(level, error):
+def test_an_undo_needs_a_completed_restore():
     stage = RestoreStage.backed_up()
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
-    with pytest.raises(Conflict, match=error):
+    with pytest.raises(Conflict, match="no completed restore"):
         undo(stage)
 
 

@@ -27,9 +27,9 @@ def test_another_zone_is_preferred_but_does_not_displace_the_current_node(cluste
 
 @pytest.mark.parametrize(
     "fault",
-    [{"reachable": False}, {"capabilities": ()}, {"conditions": (NodeCondition(kind=DISK_PRESSURE, message="full"),)}],
+    [{"reachable": False}, {"conditions": (NodeCondition(kind=DISK_PRESSURE, message="full"),)}],
 )
-def test_an_offline_outdated_or_full_node_is_avoided(cluster, fault):
+def test_an_offline_or_full_node_is_avoided(cluster, fault):
     cluster.add_node("far", zone="b", agent_id="disk", **fault)
     assert select(cluster) == NEAR
 

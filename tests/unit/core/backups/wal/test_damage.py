@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core import keys
 from cloudless.core.backups.restores.point_in_time import select_point
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
@@ -12,7 +11,6 @@ from cloudless.core.backups.wal.batches import adopt_batches, format_batch_tags
 from cloudless.core.backups.wal.damage import exclude_damaged
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.backups.wal.retention import select_unneeded
-from cloudless.core.model import ClusterRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.errors import Conflict
 from tests.unit.core.backups.restores.restores import NAME, RestoreStage, build_repository, snapshot
@@ -29,14 +27,13 @@ def build_upload(id):
     return ResticSnapshot(id=id, time_ms=until_ms, tags=tags, size_bytes=16)
 
 
-def check_and_prune(checks, level="0.14"):
+def check_and_prune(checks):
     """Return the stage, the periods in hours, and the remaining uploads after each check has found its damaged IDs."""
     stage, listed = RestoreStage.backed_up(), list(map(build_upload, UPLOAD_HOURS))
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
     bases = (snapshot(str(hour), hour * HOUR_MS, wal_stream_id="s1") for hour in (1, 5, 9, 11))
     repository = replace(build_repository(stage.volume(NAME), *bases), wal=WalArchive(streams=(STREAM,)))
     for damaged_ids in checks:
-        repository = adopt_batches(exclude_damaged(repository, stage.view, listed, damaged_ids, 1), listed)
+        repository = adopt_batches(exclude_damaged(repository, listed, damaged_ids, 1), listed)
         removed_ids = select_unneeded(repository, listed) | damaged_ids
         listed = [upload for upload in listed if upload.id not in removed_ids]
     stage.cluster.put(repository_key(repository), repository)
@@ -69,7 +66,3 @@ def test_a_restore_selects_the_part_before_the_damage_and_rejects_the_gap():
     assert (source.snapshot_id, source.captured_at_ms) == ("1", 2 * HOUR_MS)
     with pytest.raises(Conflict, match="has a gap"):
         select_point(stage.view, "default", NAME, 4 * HOUR_MS, 20 * HOUR_MS)
-
-
-def test_a_stream_is_not_split_while_an_older_coordinator_may_read_it():
-    assert check_and_prune([{"b2"}], level="0.13")[1:] == ([(5, 12)], "c1 d1 e1")

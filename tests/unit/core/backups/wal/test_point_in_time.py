@@ -18,7 +18,7 @@ from cloudless.core.backups.volumes.transitions import Operation, drop_snapshots
 from cloudless.core.backups.wal import batches, retention, sources, streams
 from cloudless.core.backups.wal.failover import find_failover_stream
 from cloudless.core.backups.wal.periods import list_periods
-from cloudless.core.model import BackupPolicy, ClusterRecord, ExecutorKind, NamespaceRecord
+from cloudless.core.model import BackupPolicy, ExecutorKind, NamespaceRecord
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.monitoring.problems.wal_problems import find_wal_problems
 from cloudless.core.volumes.restore_state import build_retry_action
@@ -72,11 +72,9 @@ def test_a_time_selects_the_last_base_of_its_stream(stage, at_ms, expected):
     assert select(stage, at_ms) == expected
 
 
-@pytest.mark.parametrize(("level", "expected"), [("0.14", "20.053121Z"), ("0.13", "20.052999Z")])
-def test_a_restore_and_its_retry_never_pass_a_fraction(stage, level, expected):
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+def test_a_restore_and_its_retry_never_pass_a_fraction(stage):
     stage.request(at_ms=20_053, excluded_us=878)
-    assert f"--at '1970-01-01T00:00:{expected}'" in str(build_retry_action(stage.volume(NAME)))
+    assert "--at '1970-01-01T00:00:20.053121Z'" in str(build_retry_action(stage.volume(NAME)))
 
 
 def test_a_gap_is_refused_with_the_nearest_times(stage):
