@@ -60,10 +60,6 @@ class FieldViolation:
         return f"{self.field}: {self.message}" if self.field else self.message
 
 
-Problem = FieldViolation
-"""The name up to 0.12, which programs may import for the elements of `InvalidSpec.problems`."""
-
-
 class UserError(CloudlessError):
     """The request is invalid, so retrying it unchanged will fail again.
 

@@ -18,9 +18,7 @@ from cloudless.adapters.host.disk_stats import FsyncTimes, measure_space
 from cloudless.adapters.host.system_stats import open_files_max
 from cloudless.coordinator.cluster.bootstrap.startup_mode import Formation
 from cloudless.coordinator.components import Components
-from cloudless.core.manifest.defaults import has_older_defaults
 from cloudless.core.redaction import redact_mapping
-from cloudless.core.state.cluster_view import View, feature_level_of
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1 import cluster_pb2
 from cloudless.rpc.v1 import maintenance_pb2 as pb
@@ -115,17 +113,10 @@ def _add_components(response: pb.InspectCoordinatorResponse, components: Compone
     response.linked.extend(id for id in others if components.peers.linked(id))
     response.ailments.update(components.peers.health_problems())
     response.set_aside.update({**components.replica.listener_failures, **components.backoff.describe()})
-    response.older_defaults = _count_older_defaults(components.replica.machine)
     response.self_restarts = components.replica_watchdog.restarts.total
     response.self_restart_reason = components.replica_watchdog.restarts.reason
     leader_id = components.members.status.leader_id if components.members.status else 0
     response.members.extend(to_member(member, leader_id) for member in components.members.list)
-
-
-def _count_older_defaults(view: View) -> int:
-    """Count the workloads that `apply --new-defaults` would change."""
-    level = feature_level_of(view)
-    return sum(has_older_defaults(workload.record, level) for workload in view.workloads.values())
 
 
 def to_store_report(status: MemberStatus, quota_bytes: int) -> pb.StoreReport:
@@ -160,5 +151,4 @@ def to_member(member: Member, raft_leader_id: int) -> cluster_pb2.Member:
 
 def _redact_settings(settings: CoordinatorSettings) -> dict[str, str]:
     values = {field.name: str(getattr(settings, field.name)) for field in dataclasses.fields(settings)}
-    values["founding_file"] = values["bootstrap_file"]  # older clients may still read the setting under its former name
     return redact_mapping(values)

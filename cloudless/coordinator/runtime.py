@@ -157,6 +157,7 @@ class Coordinator:
             auth_disabled=not self._credentials.api,
             read_manifests=self._manifests.read,
             get_staleness_s=lambda: self._components.replica.staleness_s if self._components else float("inf"),
+            describe_startup=self._describe_startup,
         )
         await self._listen_http(stack, authorizer)
         await self._start_dns_server(stack)
@@ -254,6 +255,12 @@ class Coordinator:
             raise Unavailable("this coordinator has not loaded the cluster state yet", hint="try again shortly")
         return self._components.handlers.browser_sign_in
 
+    def _describe_startup(self) -> str:
+        """Return what the startup is waiting for as the suffix of a message, or ""."""
+        assert self._formation is not None
+        reason = "" if self._formation.done else self._formation.waiting_for
+        return f" ({reason})" if reason else ""
+
     def _find_view(self) -> View | None:
         components = self._components
         return components.replica.machine if components is not None and components.replica.loaded.is_set() else None
@@ -270,7 +277,7 @@ class Coordinator:
                 return self._ports.ProbeTrialPorts
             if self._components is None:
                 raise Unavailable(
-                    f"coordinator {self._settings.node_id} is not a voting member of a cluster yet",
+                    f"coordinator {self._settings.node_id} does not serve requests yet{self._describe_startup()}",
                     hint="use another coordinator, or check the logs; this coordinator may be starting, "
                     "waiting for its peers, or running as a standby learner",
                 )

@@ -14,6 +14,10 @@ Invariant: no coordinator is older than the feature level. Any newer coordinator
 the level allows. The invariant is checked when a coordinator joins, when it starts, and when the level is raised while
 it runs.
 
+A running cluster is never below `OLDEST_SUPPORTED_LEVEL`, so the code needs no gate for that level or an older one.
+Stored data of any level opens: a coordinator or a restore first raises it to that level. Clients and installers refuse
+to change a cluster that still runs at an older level.
+
 Versions are compared by their major, minor and patch numbers. Any suffix is ignored.
 """
 
@@ -21,8 +25,15 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+
+OLDEST_SUPPORTED_LEVEL = "0.14"
+"""The level of the latest release. Only coordinators, agents and clients from that release on run beside this one."""
+UPGRADE_ROUTE = (
+    f"first upgrade all hosts to {OLDEST_SUPPORTED_LEVEL} with that version's `cloudless upgrade --finish`, and then "
+    "upgrade to this version; see docs/reference/older-versions.md"
+)
 
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+)")
 _LEVEL = re.compile(r"(\d+)\.(\d+)")
@@ -60,6 +71,44 @@ def has_reached(level: str, required: str) -> bool:
     """Return whether a cluster feature level, such as "1.5", is at least the required level."""
     current, minimum = parse_level(level), parse_level(required)
     return bool(current and minimum and current >= minimum)
+
+
+def is_unsupported(level: str) -> bool:
+    """Return whether a level is older than `OLDEST_SUPPORTED_LEVEL`. An unknown level is not."""
+    return parse_level(level) is not None and not has_reached(level, OLDEST_SUPPORTED_LEVEL)
+
+
+def describe_unsupported_level(level: str) -> str:
+    return f"the cluster is at feature level {level}, but this version of cloudless requires {OLDEST_SUPPORTED_LEVEL}"
+
+
+def describe_unsupported_agents(agents: Mapping[str, str]) -> list[str]:
+    """Describe each agent that is too old for this version. `agents` maps node IDs to versions."""
+    return [
+        f"the agent on node {node_id} runs version {version}, which is older than {OLDEST_SUPPORTED_LEVEL}"
+        for node_id, version in sorted(agents.items())
+        if is_unsupported(level_of(version))
+    ]
+
+
+def list_rolling_upgrade_blockers(
+    target: str, level: str, coordinators: Iterable[str], agents: Mapping[str, str]
+) -> list[str]:
+    """Return the reasons why a running cluster must follow `UPGRADE_ROUTE` to reach the version `target`.
+
+    `coordinators` lists their versions. Once one of them is past the oldest supported level, the older CLI can no
+    longer upgrade the cluster, so old agents are upgraded directly.
+    """
+    if not _is_past_oldest_level(target):
+        return []
+    if is_unsupported(level):
+        return [describe_unsupported_level(level)]
+    return [] if any(map(_is_past_oldest_level, coordinators)) else describe_unsupported_agents(agents)
+
+
+def _is_past_oldest_level(version: str) -> bool:
+    level = level_of(version)
+    return has_reached(level, OLDEST_SUPPORTED_LEVEL) and level != OLDEST_SUPPORTED_LEVEL
 
 
 @dataclass(frozen=True, slots=True)

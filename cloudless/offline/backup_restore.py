@@ -3,7 +3,8 @@
 The result is a single-member cluster with the backup's state, which the other hosts join as usual. The cluster ID and
 the member ID are new, so members of the old cluster cannot be mistaken for members of the new cluster. Revisions start
 far above the old revisions, so all coordinators, agents and watchers reload the state, and no term is reused. Running
-tasks continue, because their agents find their assignments in the restored state.
+tasks continue, because their agents find their assignments in the restored state. The state of an old release is
+raised to the oldest supported feature level before any other rewrite.
 
 The restore fails without changing anything if the file is corrupt or truncated, the key is wrong, or the directory is
 not empty.
@@ -40,6 +41,7 @@ from cloudless.offline.member_rebuild import (
     reset_rebuild_dir,
     resume_dns_updates,
 )
+from cloudless.offline.record_rewrite import raise_feature_level
 from cloudless.ports import Store
 
 # The entries that may exist in a data directory in which no coordinator has run yet.
@@ -141,6 +143,7 @@ async def _restore(
             install_part(staging_dir if target.new_authorities else identity_dir, name, content.read_bytes())
 
     async def edit_state(store: Store) -> None:
+        await raise_feature_level(store)
         if detach is not None:
             await detach(store)
         if target.resumes_dns:

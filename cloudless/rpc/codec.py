@@ -44,10 +44,10 @@ class Malformed(ValueError):
 
 # --- conversion of one class --------------------------------------------------------------------
 
-_NOT_IN_0_1 = frozenset({ContainerSettings, ServiceSpec, SidecarOf})
+_OMITTED_IF_DEFAULT = frozenset({ContainerSettings, ServiceSpec, SidecarOf})
 """Nested messages that are omitted when all their fields have default values.
 
-Version 0.1 then sees no unknown fields in the enclosing message.
+This is part of the stored format: an unchanged record must encode to the same bytes.
 """
 _Decode = Callable[[Any], Any]
 _Fill = Callable[[Any, Any], None]
@@ -254,7 +254,7 @@ def _generate_write_statement(hint: Any, message_class: Any, name: str, scope: d
         return f"if value.{name} is not None: message.{name} = numbers_{name}[value.{name}]"
     if dataclasses.is_dataclass(hint):
         scope[f"message_{name}"] = _build_caching_encoder(_sub_message_class(message_class, name))
-        if hint in _NOT_IN_0_1:
+        if hint in _OMITTED_IF_DEFAULT:
             scope[f"plain_{name}"] = hint()
             return f"if value.{name} != plain_{name}: message.{name}.CopyFrom(message_{name}(value.{name}))"
         return f"if value.{name} is not None: message.{name}.CopyFrom(message_{name}(value.{name}))"

@@ -1,7 +1,4 @@
-"""Compute the `outcome` of a `GetRolloutResponse` from its other fields.
-
-The coordinator calls this module for every response. A client calls it only if the coordinator is older than 0.6.
-"""
+"""Compute the `outcome` of a `GetRolloutResponse` from its other fields."""
 
 from __future__ import annotations
 

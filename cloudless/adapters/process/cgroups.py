@@ -252,8 +252,8 @@ class ControlGroups:
     def prepare_freezer(self, task_id: str) -> Path | None:
         """Return a cgroup that can freeze all processes of a task, or None if the task has no processes.
 
-        With cgroup v1, a task that an agent before version 0.9 started is not in a freezer cgroup yet, so its processes
-        are moved there. Requires `can_freeze`. Raises OSError or TemporaryError.
+        With cgroup v1, a task that has outlived an upgrade may not be in a freezer cgroup yet, so its processes are
+        moved there. Requires `can_freeze`. Raises OSError or TemporaryError.
         """
         group = self.find(task_id)
         if not group.members():

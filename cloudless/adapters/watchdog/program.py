@@ -317,10 +317,9 @@ def main() -> None:
         # A signal that stops the agent or its cgroup must not disable the limits of tasks that keep running.
         signal.signal(number, lambda number, frame: received_signals.append(number))
     leave_service_cgroup()
-    # An agent of an earlier release, whose files were upgraded while it was running, passes no cgroup arguments.
-    engine, agent_id, *cgroup_arguments, _, tasks_dir = sys.argv[1:]
+    engine, agent_id, ids_dir, cgroup_scope, _, tasks_dir = sys.argv[1:]
     become_resident()
-    watchdog = Watchdog(tasks_dir, engine, agent_id, *cgroup_arguments)
+    watchdog = Watchdog(tasks_dir, engine, agent_id, ids_dir, cgroup_scope)
     buffer, timeout_s = b"", 0.0
     while not watchdog.is_done(RETRY_S if received_signals else LINGER_S):
         if select.select([] if watchdog.orphaned else [0], [], [], timeout_s)[0]:

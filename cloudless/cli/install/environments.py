@@ -8,8 +8,8 @@
     /opt/cloudless/build                the ID of the active build
 
 A process imports modules and starts helpers from the environment in which it started, so an environment is deleted only
-when no process or unit uses it. Before 0.12, /opt/cloudless itself was the environment. Once that is unused, symlinks
-replace it, so that /opt/cloudless/bin/python and the `node add` of those releases still work.
+when no process or unit uses it. In a manual installation, /opt/cloudless itself is the environment. Once that is
+unused, symlinks replace it, so that /opt/cloudless/bin/python still works.
 
 Callers hold a `flock` on /opt. Running this module activates the environment of the interpreter.
 """
@@ -42,8 +42,8 @@ def activate(environment: Path) -> None:
     (root / "bin").mkdir(exist_ok=True)
     remove_durably(root / "build")
     _link(root / PROGRAM_LINK, environment / PROGRAM_LINK)
-    for name, target in (("cloudlessctl", "cloudlessctl"), ("pip", "pip"), ("pip3", "pip")):
-        _link(root / "bin" / name, environment / "bin" / target)
+    for name in ("pip", "pip3"):
+        _link(root / "bin" / name, environment / "bin" / "pip")
     remove_unused(environment)
     _link(root / "build", environment / "build")
     if (root / STAGED).resolve() == environment.resolve():

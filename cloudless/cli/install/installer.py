@@ -41,6 +41,7 @@ from cloudless.cli.install.settings_file import SettingsFile
 from cloudless.cli.install.systemd import ServiceState, Systemd
 from cloudless.cli.install.systemd_unit import PATH, render_unit
 from cloudless.cli.install.uncommon_ports import select_ports
+from cloudless.cli.install.version_check import require_supported_cluster
 from cloudless.cli.output.progress import Progress
 from cloudless.core.text.environment import PREFIX
 from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec, StartupError
@@ -96,6 +97,8 @@ class Installer:
         desired = _resolve_service_settings(options, file)
         environ = {"PATH": PATH, **desired}
         settings = _read_settings(role, environ)
+        if file.path.exists():
+            require_supported_cluster(settings, self.layout)
         _attach_agent_data(settings, systemd)
         bootstraps = _is_bootstrapping(settings)
         if bootstraps:

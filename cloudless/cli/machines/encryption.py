@@ -14,7 +14,7 @@ from cloudless.cli.options.client_options import Options
 from cloudless.client.operations.network.encryption import wait_for_encryption
 from cloudless.client.operations.network.settings import NetworkChanges, configure_network, get_network
 from cloudless.core.model.network.encryption import OFF, ON
-from cloudless.errors import Conflict, MethodNotAllowed, WaitTimeout
+from cloudless.errors import Conflict, WaitTimeout
 from cloudless.rpc.v1.objects_pb2 import NetworkEncryption
 
 _HINT = "remove the cause and run the same command again; or, to send the traffic as plain text, add --encryption off"
@@ -68,8 +68,5 @@ def _is_turned_off(options: Options) -> bool:
 
 
 def _read_setting(options: Options) -> NetworkEncryption:
-    try:
-        with options.client() as client:
-            return get_network(client).settings.encryption
-    except MethodNotAllowed:  # These coordinators cannot encrypt.
-        return NetworkEncryption(state=OFF)
+    with options.client() as client:
+        return get_network(client).settings.encryption

@@ -39,8 +39,7 @@ elif command -v sudo >/dev/null && sudo -n true 2>/dev/null; then say root sudo;
 fi
 for name in python3 python3.15 python3.14 python3.13 python3.12 python3.11 /usr/local/bin/python3; do
   python=$(command -v "$name") || continue
-  found=$("$python" -c 'import os, platform, sys, venv
-sys.version_info < (3, 11) or os.pidfd_open  # A downgrade needs this function, which the builds of conda lack.
+  found=$("$python" -c 'import platform, sys, venv
 print("%d.%d" % sys.version_info[:2], platform.libc_ver()[0] or "other")' 2>/dev/null) || continue
   say python "$found $python"
 done

@@ -14,8 +14,10 @@ from cloudless.client.identity.contexts import ContextFile
 from cloudless.client.identity.coordinator_cache import KnownCoordinators
 from cloudless.client.operations.cluster.members import list_members
 from cloudless.client.operations.cluster.settings import get_autopilot
+from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
+from cloudless.client.transport.level_guard import require_supported_level
 from cloudless.client.transport.rpc_catalog import (
     CREATE_TOKEN,
     INSPECT_COORDINATOR,
@@ -95,14 +97,16 @@ class Membership:
 
 
 def query_membership(options: Options) -> Membership:
-    """Query the cluster's current membership. Raises StartupError if other hosts cannot reach the coordinators."""
+    """Query the cluster's current membership.
+
+    Raises StartupError if the cluster is too old for this version, or other hosts cannot reach the coordinators.
+    """
     with options.client() as client:
+        require_supported_level(get_status(client).feature_level)
         nodes = list_nodes(client)
         members = list_members(client).members
         replacements = get_autopilot(client).replacements
-        volumes: Sequence[PersistentVolume] = ()
-        with suppress(UserError):  # The coordinators do not support volumes.
-            volumes = list_volumes(client)
+        volumes = list_volumes(client)
         profile = ""
         with suppress(UserError):
             profile = client.call(INSPECT_COORDINATOR, InspectCoordinatorRequest()).profile

@@ -12,10 +12,8 @@ from ipaddress import ip_address
 from cloudless.cli.machines.preparation.addresses import find_ssh_host
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.options.client_options import Options
-from cloudless.client.operations.feature_level import has_feature_level
 from cloudless.client.operations.network.route_probe import resolve_host
 from cloudless.client.operations.nodes import label_node, list_nodes
-from cloudless.core import feature_gates
 from cloudless.core.cluster.seeds.addresses import is_ip, split_address
 from cloudless.core.model.node import PUBLIC_ADDRESS_LABEL
 from cloudless.core.network.public_dns.node_addresses import ADDRESS_LABELS, has_detected_address
@@ -34,20 +32,14 @@ def is_global(address: str) -> bool:
     return is_ip(address) and ip_address(address).is_global
 
 
-def supports_public_addresses(options: Options) -> bool:
-    """An older leader would publish a detected address in a private zone."""
-    with options.client() as client:
-        return has_feature_level(client, feature_gates.PUBLIC_ADDRESSES)
-
-
 def store_public_address(options: Options, machine: Machine, address: str, *, is_new: bool = True) -> None:
-    """Label the node of a new host if the cluster supports it, or else print the command. Errors are warnings."""
+    """Label the node of a new host, or print the command for an existing host. Errors are warnings."""
     command = f"cloudless node label {machine.id} {PUBLIC_ADDRESS_LABEL}={address}"
     try:
         with options.client() as client:
             if not _needs_label(machine.id, address, list_nodes(client)):
                 return
-            if is_new and supports_public_addresses(options):
+            if is_new:
                 label_node(client, machine.id, dict.fromkeys(ADDRESS_LABELS, address))
                 machine.report(f"the public address is {address} (node label {PUBLIC_ADDRESS_LABEL})")
             else:

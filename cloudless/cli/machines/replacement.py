@@ -230,12 +230,10 @@ class HostReplacement:
                 if request.set_labels.pop(label, None):
                     request.remove_labels.append(label)
             request.set_taints.extend(plan.node.spec.taints)
-            # The taints must be in place before the node gets its first task. Coordinators before 0.5 ignore `create`.
-            with suppress(NotFound):
-                client.call(rpc.UPDATE_NODE, request)
+            # The taints must be in place before the node gets its first task.
+            client.call(rpc.UPDATE_NODE, request)
         join_cluster(self.machine, self._query_cluster(), AGENT, self._build_arguments(plan, AGENT))
         if plan.node is not None and not plan.keeps_name:
-            client.call(rpc.UPDATE_NODE, request)
             with suppress(NotFound):
                 remove_node(client, plan.old_name)
         is_declined = self.preparation is not None and self.preparation.is_declined

@@ -35,7 +35,9 @@ _UNDELIVERED_PHRASES = ("failed to connect", "errors resolving", "resolution fai
 other details, the request may have been sent."""
 
 _STATUS_CODE_HINTS = {
-    "UNIMPLEMENTED": "check that the address belongs to a coordinator of a compatible version",
+    "UNIMPLEMENTED": (
+        "upgrade the cluster with `cloudless upgrade`, and check that the address belongs to a coordinator"
+    ),
     "RESOURCE_EXHAUSTED": (
         "split the request into smaller requests; the size limit is 1 MiB per manifest and 2 MiB per request"
     ),

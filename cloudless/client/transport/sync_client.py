@@ -24,7 +24,8 @@ from cloudless.client.transport import cancellation
 from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
-from cloudless.client.transport.rpc_catalog import Method
+from cloudless.client.transport.level_guard import LevelGuard
+from cloudless.client.transport.rpc_catalog import GET_STATUS, Method
 from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
 from cloudless.errors import CloudlessError
@@ -123,6 +124,7 @@ class Client:
         self._retired_channels: list[grpc.Channel] = []
         self._preferred = 0
         self.before_call: Callable[[], None] = lambda: None
+        self._level_guard = LevelGuard(lambda: self.call(GET_STATUS, GET_STATUS.request()))
         self._lock = threading.Lock()  # protects the channels and `_known`
 
     def __enter__(self) -> Client:
@@ -175,6 +177,7 @@ class Client:
             else:
                 self._preferred = attempts.index
                 self._update_known_coordinators(attempts.address, response, call)
+                self._level_guard.observe(response)
                 return cast("A", response)
             self._wait_before_retry(failure, attempts)
 
@@ -252,6 +255,7 @@ class Client:
 
     def _attempts(self, method: Method[Any, Any], timeout_s: float, request_bytes: int = 0) -> Failover:
         self.before_call()
+        self._level_guard.check(method)
         limits = build_limits(method, timeout_s, request_bytes)
         return Failover(self.addresses, limits, time.monotonic(), self._preferred)
 

@@ -5,6 +5,9 @@ stores the node's information. An agent is therefore never served an older state
 
 Two kinds of agent are rejected: a second agent of a node whose first agent is alive, because both would run the node's
 tasks, and an agent of another cluster, because it would stop its existing tasks.
+
+An agent that is too old for this version is admitted, because its node would otherwise go offline and fail over. The
+node gets a condition instead, which is reported as a problem and keeps new tasks away.
 """
 
 from __future__ import annotations
@@ -21,15 +24,14 @@ from cloudless.coordinator.agents.node_info import truncate_conditions, truncate
 from cloudless.coordinator.agents.volume_purge_events import PurgeEvents
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
-from cloudless.core.model import NodeInfo
+from cloudless.core.model import NodeCondition, NodeInfo
+from cloudless.core.model.node_condition import AGENT_TOO_OLD
 from cloudless.core.model.storage.standby_download import truncate_report
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import feature_level_of
-from cloudless.core.tasks.node_features import FIELD_FEATURES
-from cloudless.core.versions import has_reached
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, is_unsupported, level_of
 from cloudless.errors import BootstrapRefused, CloudlessError, NodeIdInUse, NoSpace, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -78,23 +80,16 @@ class AgentAdmission:
         self._first_rejected_s: dict[tuple[str, str, int], float] = {}
         self._in_progress = 0
         self._deferred: dict[str, NodeInfo] = {}
-        self._awaiting_feature_level: dict[str, NodeInfo] = {}
-        self._awaited_from_level = ""
         self._write_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self, is_primary: Callable[[str], bool]) -> None:
-        """Periodically retry saving the node information that could not be written to etcd. A write is deferred if the
-        store is full or the cluster's feature level is too low.
+        """Periodically retry saving the node information that could not be written because the store was full.
 
         A node is written only if its primary session is with this coordinator. An agent sends no updates on its other
         session, so the information from that session may be outdated.
         """
         while True:
             await self._clock.sleep(DEFERRED_RETRY_PERIOD_S)
-            if self._awaiting_feature_level and feature_level_of(self._replica.machine) != self._awaited_from_level:
-                self._deferred |= self._awaiting_feature_level
-                self._awaiting_feature_level.clear()
-                self._awaited_from_level = feature_level_of(self._replica.machine)
             for node_id in tuple(self._deferred):
                 await self._store_deferred(node_id, is_primary)
                 if node_id in self._deferred:
@@ -147,14 +142,14 @@ class AgentAdmission:
     def _is_registered(self, info: NodeInfo) -> bool:
         """Return whether this agent process has already registered its node.
 
-        Its hello is then not stored, because it can be older than the last update from its primary session. Older
-        agents may not send an update when they change that session, so their hello is always stored.
+        Its hello is then not stored, because it can be older than the last update from its primary session. The
+        hello of an agent that is too old is always stored, so that its node gets the condition.
         """
         node = self._replica.machine.nodes.get(info.id)
         if node is None or (stored := node.info) is None or not info.incarnation:
             return False
         is_same_process = (stored.agent_id, stored.incarnation) == (info.agent_id, info.incarnation)
-        return is_same_process and stored.address == info.address and FIELD_FEATURES[-1] in info.capabilities
+        return is_same_process and stored.address == info.address and not is_unsupported(level_of(info.version))
 
     def _reject_foreign_agent(self, hello: pb.AgentHello, info: NodeInfo) -> None:
         cluster = self._replica.machine.cluster
@@ -176,7 +171,7 @@ class AgentAdmission:
             await self._store(info, moved=moved, is_hello=is_hello)
 
     async def _store(self, reported: NodeInfo, *, moved: bool, is_hello: bool = False) -> None:
-        info = self._select_storable(reported)
+        info = _to_storable(reported)
         while True:
             node = self._replica.machine.nodes.get(info.id)
             stored = node.info if node else None
@@ -184,10 +179,6 @@ class AgentAdmission:
             if is_hello and self._is_registered(info):
                 return
             self._deferred.pop(info.id, None)
-            if _has_withheld_fields(reported, info):
-                self._awaiting_feature_level[info.id] = reported
-            else:
-                self._awaiting_feature_level.pop(info.id, None)
             enrolled_ms = stored.enrolled_at_ms if stored else self._clock.wall_ms()
             info = replace(info, enrolled_at_ms=enrolled_ms)
             if stored == info:
@@ -211,28 +202,6 @@ class AgentAdmission:
                     raise
                 self._deferred[info.id] = reported
                 return
-
-    def _select_storable(self, info: NodeInfo) -> NodeInfo:
-        """Return the node information without the parts that the cluster's feature level does not allow yet."""
-        level = feature_level_of(self._replica.machine)
-        network = info.network if has_reached(level, feature_gates.SERVICE_NETWORK) else None
-        if network is not None and not has_reached(level, feature_gates.SERVICE_FAULTS):
-            network = replace(network, service_faults=())
-        conditions = truncate_conditions(info.conditions) if has_reached(level, feature_gates.NODE_CONDITIONS) else ()
-        if not has_reached(level, feature_gates.DISK_FAILOVERS):
-            conditions = tuple(replace(condition, unwritable_ms=0) for condition in conditions)
-        if not has_reached(level, feature_gates.DISK_DIAGNOSIS):
-            conditions = tuple(replace(condition, disk=None) for condition in conditions)
-        downloads = info.downloads if has_reached(level, feature_gates.MOVE_DOWNLOADS) else None
-        return replace(
-            info,
-            downloads=downloads and truncate_report(downloads),
-            network=network and truncate_network_status(network),
-            devices=info.devices if has_reached(level, feature_gates.NODE_DEVICES) else (),
-            conditions=conditions,
-            memory_reserve_mb=info.memory_reserve_mb if has_reached(level, feature_gates.NODE_CONDITIONS) else 0,
-            memory_used_percent=info.memory_used_percent if has_reached(level, feature_gates.PROJECT_SPREADING) else 0,
-        )
 
     def _reject_duplicate_agent(self, stored: NodeInfo | None, info: NodeInfo, moved: bool) -> None:
         """Raise NodeIdInUse if another agent with the same identity is still sending heartbeats."""
@@ -270,13 +239,20 @@ class AgentAdmission:
         return now_s - silence_s > self._first_rejected_s.setdefault(agent_key, now_s)
 
 
-def _has_withheld_fields(reported: NodeInfo, storable: NodeInfo) -> bool:
-    """Return whether the node has reported fields that can be stored only at a higher feature level."""
-    return (
-        reported.devices != storable.devices
-        or bool(reported.conditions) != bool(storable.conditions)
-        or any(c.disk for c in reported.conditions) != any(c.disk for c in storable.conditions)
-        or (reported.downloads is None) != (storable.downloads is None)
-        or reported.memory_reserve_mb != storable.memory_reserve_mb
-        or reported.memory_used_percent != storable.memory_used_percent
+def _to_storable(info: NodeInfo) -> NodeInfo:
+    """Truncate the reports of an agent, and add the condition for an agent that is too old."""
+    conditions = truncate_conditions(info.conditions)
+    if is_unsupported(level_of(info.version)):
+        too_old = NodeCondition(
+            kind=AGENT_TOO_OLD,
+            message=f"the agent runs version {info.version}, but this cluster requires {OLDEST_SUPPORTED_LEVEL} or "
+            "newer, so the node gets no new tasks",
+            fix=f"Run `cloudless upgrade {info.id}`.",
+        )
+        conditions = (*conditions, too_old)
+    return replace(
+        info,
+        downloads=info.downloads and truncate_report(info.downloads),
+        network=info.network and truncate_network_status(info.network),
+        conditions=conditions,
     )

@@ -158,6 +158,7 @@ class StateAccess:
             staleness_s=staleness_s if staleness_s != float("inf") else -1.0,
             leader_id=leader.record.coordinator_id if leader else "",
             term=queue[0].term if queue else 0,
+            feature_level=machine.cluster.feature_level if machine.cluster else "",
         )
 
     # --- reading ---

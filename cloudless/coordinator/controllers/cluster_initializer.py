@@ -10,11 +10,10 @@ from collections.abc import Callable
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import ClusterRecord, SchedulerRecord
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.scheduling.settings import DEFAULT_BALANCE
-from cloudless.core.versions import has_reached
 from cloudless.ports import Clock, IdGenerator
 
 
@@ -66,7 +65,6 @@ class ClusterRecordController:
                 await self._clock.sleep(self.RETRY_DELAY_S)
 
     def _plan_scheduler_settings(self) -> list[PutRecord]:
-        is_stored = self._replica.machine.mod_revision(keys.SCHEDULER) > 0
-        if is_stored or not has_reached(self._level, feature_gates.PROJECT_SPREADING):
+        if self._replica.machine.mod_revision(keys.SCHEDULER) > 0:
             return []
         return [PutRecord(keys.SCHEDULER, SchedulerRecord(pack=0, balance=DEFAULT_BALANCE))]

@@ -57,7 +57,8 @@ class Authorizer:
 
     `find_view` returns None until the state is loaded. Without TLS, callers cannot be identified, so `auth_disabled`
     allows every call. That mode is intended for loopback addresses. `on_ci_use` receives the name of the CI credential
-    for each call that a credential authenticates.
+    for each call that a credential authenticates. `describe_startup` returns a suffix for the error of a call that
+    arrives before the state is loaded.
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class Authorizer:
         clock: Clock | None = None,
         read_manifests: ReadManifests = parse_inline,
         get_staleness_s: Callable[[], float] = lambda: 0.0,
+        describe_startup: Callable[[], str] = lambda: "",
     ) -> None:
         self._find_view, self._find_cluster_id, self._on_denied, self._auth_disabled = (
             find_view,
@@ -82,6 +84,7 @@ class Authorizer:
         self._clock = clock or SystemClock()
         self._read_manifests = read_manifests
         self._get_staleness_s = get_staleness_s
+        self._describe_startup = describe_startup
 
     def enter(self, method: str, context: Any) -> None:
         """Authenticate the caller and check that the caller may invoke the API method. Raises Unauthenticated or
@@ -190,7 +193,8 @@ class Authorizer:
             early = authenticate_without_state(identity, rule)
             if early is None:
                 raise Unavailable(
-                    "this coordinator cannot authenticate callers, because it has not loaded the cluster state yet",
+                    "this coordinator cannot authenticate callers, because it has not loaded the cluster state yet"
+                    + self._describe_startup(),
                     hint="try again shortly or use another coordinator; if the error persists, run `cloudless "
                     "cluster doctor`",
                 )

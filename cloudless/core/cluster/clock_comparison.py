@@ -25,9 +25,7 @@ class ClockComparison:
         self._sampled_at_s = 0.0
 
     def record(self, own_ms: int, remote_ms: int, now_s: float) -> None:
-        """Compare two wall-clock times at the monotonic time `now_s`. `remote_ms` is 0 for a peer older than 0.12."""
-        if not remote_ms:
-            return
+        """Compare two wall-clock times at the monotonic time `now_s`."""
         offset_s = (own_ms - remote_ms) / 1000
         if abs(offset_s) <= OFFSET_MAX_S:
             self._since_s = None

@@ -26,6 +26,8 @@ CERTIFICATE_EXPIRING = "node-certificate-expiring"
 SERVICE_MAP_STALE = "service-map-stale"
 ADDRESS_CHANGED = "address-changed"
 ADDRESS_UPDATED = "address-updated"
+AGENT_TOO_OLD = "agent-too-old"
+"""The only condition that the coordinator adds. Such an agent could ignore the fields of a new task."""
 
 RUNTIME_FAILURES = frozenset({RUNTIME_DOWN, RUNTIME_HUNG, DISK_FAILED})
 """The conditions under which the agent cannot start, observe or stop containers in the usual way."""

@@ -16,6 +16,7 @@ from functools import cache, lru_cache
 
 from cloudless.core.model import ExecutorKind, PortProtocol, Topology
 from cloudless.core.model.node_condition import (
+    AGENT_TOO_OLD,
     DOCKER_FIREWALL_MISSING,
     LAST_RESORTS,
     PRESSURES,
@@ -82,12 +83,12 @@ def can_start_tasks(request: PlacementRequest, node_class: NodeClass) -> Obstacl
 
 
 def conditions(request: PlacementRequest, node_class: NodeClass) -> Obstacle | None:
-    """Reject nodes that are under pressure, isolated or shutting down, and for containers those with a Docker fault."""
+    """Reject nodes that are under pressure, isolated, shutting down or too old, and for containers on Docker faults."""
     for kind in node_class.conditions:
         if kind in LAST_RESORTS and request.accepts_last_resort:
             continue
         needs_docker = kind in _DOCKER_FAULTS and request.executor is ExecutorKind.DOCKER
-        if needs_docker or kind in PRESSURES | LAST_RESORTS or kind == SHUTTING_DOWN:
+        if needs_docker or kind in PRESSURES | LAST_RESORTS or kind in (SHUTTING_DOWN, AGENT_TOO_OLD):
             return Obstacle("condition", f"reports {kind}", f"report {kind}", condition=kind)
     return None
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/rpc/v1/common.proto\x12\x10\x63loudless.rpc.v1\"p\n\x0bReadOptions\x12\x32\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x1d.cloudless.rpc.v1.Consistency\x12\x17\n\x0fmax_staleness_s\x18\x02 \x01(\x01\x12\x14\n\x0cmin_revision\x18\x03 \x01(\x03\"\x84\x01\n\x0eResponseHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63oordinator_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bstaleness_s\x18\x04 \x01(\x01\x12\x11\n\tleader_id\x18\x05 \x01(\t\x12\x0c\n\x04term\x18\x06 \x01(\x03\"7\n\x0cWriteOptions\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\x13\n\x0bif_revision\x18\x02 \x01(\x03\"a\n\x07Problem\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\x08workload\x18\x84\x02 \x01(\t\x12\x14\n\x0breason_code\x18\x92\t \x01(\t\x12\r\n\x04line\x18\x93\t \x01(\x05\"\xdf\x01\n\x0b\x45rrorDetail\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04hint\x18\x03 \x01(\t\x12\x11\n\tretryable\x18\x04 \x01(\x08\x12+\n\x08problems\x18\x05 \x03(\x0b\x32\x19.cloudless.rpc.v1.Problem\x12\x16\n\x0e\x63oordinator_id\x18\x06 \x01(\t\x12\x35\n\x11manifest_problems\x18\x84\x02 \x03(\x0b\x32\x19.cloudless.rpc.v1.Problem\x12\x14\n\x0breason_code\x18\x92\t \x01(\t\"+\n\x16ProbeTrialPortsRequest\x12\x11\n\taddresses\x18\x01 \x03(\t\"\x8f\x01\n\x17ProbeTrialPortsResponse\x12\x45\n\x06\x65rrors\x18\x01 \x03(\x0b\x32\x35.cloudless.rpc.v1.ProbeTrialPortsResponse.ErrorsEntry\x1a-\n\x0b\x45rrorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"5\n\x06Upload\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t*x\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONSISTENCY_LINEARIZABLE\x10\x01\x12\x17\n\x13\x43ONSISTENCY_BOUNDED\x10\x02\x12\x15\n\x11\x43ONSISTENCY_STALE\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/rpc/v1/common.proto\x12\x10\x63loudless.rpc.v1\"p\n\x0bReadOptions\x12\x32\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x1d.cloudless.rpc.v1.Consistency\x12\x17\n\x0fmax_staleness_s\x18\x02 \x01(\x01\x12\x14\n\x0cmin_revision\x18\x03 \x01(\x03\"\x9b\x01\n\x0eResponseHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63oordinator_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x13\n\x0bstaleness_s\x18\x04 \x01(\x01\x12\x11\n\tleader_id\x18\x05 \x01(\t\x12\x0c\n\x04term\x18\x06 \x01(\x03\x12\x15\n\rfeature_level\x18\x07 \x01(\t\"7\n\x0cWriteOptions\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\x13\n\x0bif_revision\x18\x02 \x01(\x03\"a\n\x07Problem\x12\r\n\x05\x66ield\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\x08workload\x18\x84\x02 \x01(\t\x12\x14\n\x0breason_code\x18\x92\t \x01(\t\x12\r\n\x04line\x18\x93\t \x01(\x05\"\xdf\x01\n\x0b\x45rrorDetail\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04hint\x18\x03 \x01(\t\x12\x11\n\tretryable\x18\x04 \x01(\x08\x12+\n\x08problems\x18\x05 \x03(\x0b\x32\x19.cloudless.rpc.v1.Problem\x12\x16\n\x0e\x63oordinator_id\x18\x06 \x01(\t\x12\x35\n\x11manifest_problems\x18\x84\x02 \x03(\x0b\x32\x19.cloudless.rpc.v1.Problem\x12\x14\n\x0breason_code\x18\x92\t \x01(\t\"+\n\x16ProbeTrialPortsRequest\x12\x11\n\taddresses\x18\x01 \x03(\t\"\x8f\x01\n\x17ProbeTrialPortsResponse\x12\x45\n\x06\x65rrors\x18\x01 \x03(\x0b\x32\x35.cloudless.rpc.v1.ProbeTrialPortsResponse.ErrorsEntry\x1a-\n\x0b\x45rrorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"5\n\x06Upload\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t*x\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONSISTENCY_LINEARIZABLE\x10\x01\x12\x17\n\x13\x43ONSISTENCY_BOUNDED\x10\x02\x12\x15\n\x11\x43ONSISTENCY_STALE\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,24 +33,24 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._loaded_options = None
   _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._serialized_options = b'8\001'
-  _globals['_CONSISTENCY']._serialized_start=928
-  _globals['_CONSISTENCY']._serialized_end=1048
+  _globals['_CONSISTENCY']._serialized_start=951
+  _globals['_CONSISTENCY']._serialized_end=1071
   _globals['_READOPTIONS']._serialized_start=51
   _globals['_READOPTIONS']._serialized_end=163
   _globals['_RESPONSEHEADER']._serialized_start=166
-  _globals['_RESPONSEHEADER']._serialized_end=298
-  _globals['_WRITEOPTIONS']._serialized_start=300
-  _globals['_WRITEOPTIONS']._serialized_end=355
-  _globals['_PROBLEM']._serialized_start=357
-  _globals['_PROBLEM']._serialized_end=454
-  _globals['_ERRORDETAIL']._serialized_start=457
-  _globals['_ERRORDETAIL']._serialized_end=680
-  _globals['_PROBETRIALPORTSREQUEST']._serialized_start=682
-  _globals['_PROBETRIALPORTSREQUEST']._serialized_end=725
-  _globals['_PROBETRIALPORTSRESPONSE']._serialized_start=728
-  _globals['_PROBETRIALPORTSRESPONSE']._serialized_end=871
-  _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._serialized_start=826
-  _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._serialized_end=871
-  _globals['_UPLOAD']._serialized_start=873
-  _globals['_UPLOAD']._serialized_end=926
+  _globals['_RESPONSEHEADER']._serialized_end=321
+  _globals['_WRITEOPTIONS']._serialized_start=323
+  _globals['_WRITEOPTIONS']._serialized_end=378
+  _globals['_PROBLEM']._serialized_start=380
+  _globals['_PROBLEM']._serialized_end=477
+  _globals['_ERRORDETAIL']._serialized_start=480
+  _globals['_ERRORDETAIL']._serialized_end=703
+  _globals['_PROBETRIALPORTSREQUEST']._serialized_start=705
+  _globals['_PROBETRIALPORTSREQUEST']._serialized_end=748
+  _globals['_PROBETRIALPORTSRESPONSE']._serialized_start=751
+  _globals['_PROBETRIALPORTSRESPONSE']._serialized_end=894
+  _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._serialized_start=849
+  _globals['_PROBETRIALPORTSRESPONSE_ERRORSENTRY']._serialized_end=894
+  _globals['_UPLOAD']._serialized_start=896
+  _globals['_UPLOAD']._serialized_end=949
 # @@protoc_insertion_point(module_scope)

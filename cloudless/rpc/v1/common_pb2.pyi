@@ -95,6 +95,7 @@ class ResponseHeader(_message.Message):
     STALENESS_S_FIELD_NUMBER: _builtins.int
     LEADER_ID_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
+    FEATURE_LEVEL_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     coordinator_id: _builtins.str
     revision: _builtins.int
@@ -103,6 +104,8 @@ class ResponseHeader(_message.Message):
     """The seconds since this coordinator last confirmed that its state was up to date."""
     leader_id: _builtins.str
     term: _builtins.int
+    feature_level: _builtins.str
+    """The cluster's feature level. Empty if the coordinator runs 0.14, or the cluster has not been initialized yet."""
     def __init__(
         self,
         *,
@@ -112,10 +115,11 @@ class ResponseHeader(_message.Message):
         staleness_s: _builtins.float = ...,
         leader_id: _builtins.str = ...,
         term: _builtins.int = ...,
+        feature_level: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "coordinator_id", b"coordinator_id", "leader_id", b"leader_id", "revision", b"revision", "staleness_s", b"staleness_s", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "coordinator_id", b"coordinator_id", "feature_level", b"feature_level", "leader_id", b"leader_id", "revision", b"revision", "staleness_s", b"staleness_s", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

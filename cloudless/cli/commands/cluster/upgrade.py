@@ -78,7 +78,7 @@ def _finish_upgrade(options: Options, yes: bool) -> None:
             "runs a newer version"
         )
     else:
-        click.echo(f"the upgrade is finished: the feature level is now {level} (previously {before or 'none'})")
+        click.echo(f"the upgrade is finished: the feature level is now {level} (previously {before})")
     if outdated:
         click.echo(f"these agents cannot use the new features until you upgrade them: {', '.join(outdated)}", err=True)
 

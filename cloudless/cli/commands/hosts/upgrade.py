@@ -102,6 +102,8 @@ def upgrade(**params: Any) -> None:
 def _open_upgrade(args: _Arguments) -> Iterator[RollingUpgrade]:
     from cloudless.cli.machines.cluster_hosts import open_cluster_hosts
     from cloudless.cli.machines.remote_install import build_bundle
+    from cloudless.cli.machines.upgrade.cluster_state import observe_cluster
+    from cloudless.cli.machines.upgrade.plan import require_supported_cluster
     from cloudless.cli.machines.upgrade.rolling_upgrade import RollingUpgrade
 
     with ExitStack() as stack:
@@ -112,6 +114,7 @@ def _open_upgrade(args: _Arguments) -> Iterator[RollingUpgrade]:
                 raise
             cluster = stack.enter_context(open_cluster_hosts(current(), args.access))
         client = stack.enter_context(current().client())
+        require_supported_cluster(observe_cluster(client))
         try:
             machines = {host.name: cluster.connect(host) for host in cluster.select(args.hosts or cluster.hosts)}
         except CloudlessError as error:

@@ -75,7 +75,6 @@ class HostRetirement:
 
     def plan(self) -> HostPlan:
         """Check the host and the cluster without changing anything. Raises Conflict if the host cannot be retired."""
-        health.require_host_maintenance_support(self._client, "node retire")
         ssh_warnings = self._connect()
         contents, has_ssh = self._read_contents(), self._machine is not None
         plan = checks.plan_departure(

@@ -34,11 +34,9 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.progress import report
 from cloudless.client.transport import cancellation
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.monitoring.loss_report import STOPS
 from cloudless.core.orchestration.condition_evictions import has_unmanaged_data
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached, level_of
 from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.errors import CloudlessError, Conflict, Unavailable
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO
@@ -78,7 +76,6 @@ class RollingReboot:
 
     def plan(self, selected: Sequence[ClusterHost]) -> list[HostPlan]:
         """Connect to all hosts and check them, without changing anything."""
-        health.require_host_maintenance_support(self._client, "node reboot")
         self._selection = sorted(host.name for host in selected)
         self._require_no_other_reboot(self._selection)
         leader = get_status(self._client).header.leader_id
@@ -256,10 +253,4 @@ def _require_working_agent(host: ClusterHost) -> None:
         raise Conflict(
             f"cannot reboot host {host.name} safely, because its agent is offline and cannot stop or move its tasks",
             hint="start the agent with `systemctl start cloudless-agent` on the host, or select only the other hosts",
-        )
-    if not has_reached(level_of(host.node.info.version), feature_gates.HOST_MAINTENANCE):
-        raise Conflict(
-            f"cannot reboot host {host.name} safely, because its agent is older than version "
-            f"{feature_gates.HOST_MAINTENANCE}",
-            hint="run `cloudless upgrade` first",
         )

@@ -14,7 +14,7 @@ from cloudless.cli.machines.preparation.packages import plan_packages
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan, require_no_failure
 from cloudless.cli.machines.preparation.ports import list_ports
 from cloudless.cli.machines.preparation.survey import map_hosts, run_probe, survey_host
-from cloudless.cli.machines.public_addresses import find_public_addresses, is_global, supports_public_addresses
+from cloudless.cli.machines.public_addresses import find_public_addresses, is_global
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
 from cloudless.core.cluster.seeds.addresses import is_ip, split_address
@@ -34,7 +34,7 @@ def complete_plan(plan: Plan, membership: Membership | None) -> None:
         seed = split_address(membership.coordinators[0])[0]
         free_ports = set(map(port_of, membership.coordinators)) == {UNCOMMON_API_PORT}
     run_step(plan.hosts, lambda host, _: select_address(host, seed))
-    _propose_public_addresses(plan, membership)
+    _propose_public_addresses(plan)
     for host in plan.hosts:
         host.ports = list_ports(host.settings, free_ports=free_ports)
     run_step(plan.hosts, lambda host, machine: _plan_changes(host, machine, plan))
@@ -62,10 +62,8 @@ def _survey(host: HostPlan, machine: Machine) -> None:
     host.survey = survey_host(machine)
 
 
-def _propose_public_addresses(plan: Plan, membership: Membership | None) -> None:
+def _propose_public_addresses(plan: Plan) -> None:
     addresses = find_public_addresses(plan.machines)
-    if addresses and membership and not supports_public_addresses(membership.options):
-        return
     for host in plan.joining:
         if (AGENT in host.new_roles or plan.restore) and not is_global(host.address):
             host.public_address = addresses.get(host.name, "")

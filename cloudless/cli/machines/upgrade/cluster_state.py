@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from cloudless.cli.install.service_paths import AGENT, COORDINATOR
@@ -12,12 +11,12 @@ from cloudless.cli.machines.cluster_hosts import ClusterHost, list_hosts
 from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.tasks.queries import list_tasks
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
+from cloudless.client.transport.level_guard import require_supported_level
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.model.container import is_preview
 from cloudless.core.monitoring.doctor.member_rules import STANDBY
 from cloudless.core.monitoring.doctor.upgrade_check import VOTERS_MIN
 from cloudless.core.versions import has_reached, level_of
-from cloudless.errors import MethodNotAllowed
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, FAILOVER_MODE_AUTO
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Task
@@ -142,20 +141,20 @@ class ClusterState:
 
 
 def observe_cluster(client: Client) -> ClusterState:
-    hosts, status = list_hosts(client), get_status(client)
+    """Raises VersionRefused for an unsupported feature level, whose coordinators may lack the other calls."""
+    status = get_status(client)
+    require_supported_level(status.feature_level)
+    hosts = list_hosts(client)
     running = {coordinator.record.id: coordinator.record.version for coordinator in status.coordinators}
     versions = {Service(name, AGENT): host.node.info.version for name, host in hosts.items() if host.node}
     for name, host in hosts.items():
         if host.member and host.member.name in running:
             versions[Service(name, COORDINATOR)] = running[host.member.name]
-    volumes: Sequence[PersistentVolume] = ()
-    with suppress(MethodNotAllowed):  # The coordinators do not support volumes.
-        volumes = list_volumes(client)
     return ClusterState(
         hosts=hosts,
         versions=versions,
         leader_id=status.header.leader_id,
         feature_level=status.feature_level,
-        volumes=volumes,
+        volumes=list_volumes(client),
         tasks=list_tasks(client),
     )

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from cloudless import __version__
-from cloudless.cli.install.service_paths import AGENT
+from cloudless.cli.install.service_paths import AGENT, COORDINATOR
 from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service
-from cloudless.core.versions import level_of, parse_version
-from cloudless.errors import Conflict
+from cloudless.core.versions import UPGRADE_ROUTE, level_of, list_rolling_upgrade_blockers, parse_version
+from cloudless.errors import Conflict, VersionRefused
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,6 +33,13 @@ class UpgradePlan:
     @property
     def can_finish(self) -> bool:
         return not (self.remaining or self.unchecked) and self.state.feature_level != level_of(__version__)
+
+
+def require_supported_cluster(state: ClusterState) -> None:
+    coordinators = [version for service, version in state.versions.items() if service.role == COORDINATOR]
+    agents = {service.host: version for service, version in state.versions.items() if service.role == AGENT}
+    if blockers := list_rolling_upgrade_blockers(__version__, state.feature_level, coordinators, agents):
+        raise VersionRefused(f"cannot upgrade to {__version__}: {'; '.join(blockers)}", hint=UPGRADE_ROUTE)
 
 
 def require_no_downgrade(state: ClusterState) -> None:

@@ -14,7 +14,6 @@ from cloudless.client.transport.connection_diagnosis import probe_addresses
 from cloudless.client.transport.helper_thread import run_coroutine
 from cloudless.client.transport.rpc_catalog import FREE_PORTS
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.cluster.membership.port_move import list_common_ports
 from cloudless.core.cluster.seeds.common_ports import (
     UNCOMMON_API_PORT,
@@ -23,7 +22,6 @@ from cloudless.core.cluster.seeds.common_ports import (
     list_fallback_addresses,
     move_address,
 )
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict, WaitTimeout
 from cloudless.rpc.v1.cluster_pb2 import FreePortsRequest
 
@@ -38,17 +36,6 @@ class PortUsage:
     pending: Sequence[str]
     api_addresses: Sequence[str]
     voters: int
-
-
-def plan_free_ports(client: Client) -> PortUsage:
-    """Return the current use of the common ports. Raises Conflict if the cluster is too old to free them."""
-    usage = _read_usage(client)
-    if usage.pending and not has_reached(get_status(client).feature_level, feature_gates.FREE_PORTS):
-        raise Conflict(
-            f"freeing the common ports requires feature level {feature_gates.FREE_PORTS}",
-            hint="upgrade all hosts, then run `cloudless cluster upgrade --finish`",
-        )
-    return usage
 
 
 def check_new_ports(client: Client) -> bool:
@@ -72,7 +59,7 @@ def free_ports(client: Client, timeout_s: float = MOVE_TIMEOUT_S) -> PortUsage:
         client.call(FREE_PORTS, FreePortsRequest(), timeout_s=REQUEST_TIMEOUT_S)
 
     def poll() -> tuple[bool, PortUsage, str]:
-        usage = _read_usage(client)
+        usage = plan_free_ports(client)
         return (
             not usage.pending,
             usage,
@@ -89,7 +76,8 @@ def free_ports(client: Client, timeout_s: float = MOVE_TIMEOUT_S) -> PortUsage:
         raise WaitTimeout(error.message, hint=hint) from error
 
 
-def _read_usage(client: Client) -> PortUsage:
+def plan_free_ports(client: Client) -> PortUsage:
+    """Return the current use of the common ports."""
     records = {coordinator.record.id: coordinator.record for coordinator in get_status(client).coordinators}
     members = {member.name or f"{member.id:x}": member for member in list_members(client).members}
     pending = [

@@ -9,17 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from cloudless.client.operations.cluster.members import list_members
-from cloudless.client.operations.cluster.status import get_status
 from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.operations.workloads.queries import list_workloads
 from cloudless.client.transport.sync_client import Client
-from cloudless.core import feature_gates
 from cloudless.core.model.container import is_preview
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached
-from cloudless.errors import Conflict
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 Baseline = Mapping[str, int]
@@ -33,14 +29,6 @@ class Defect(NamedTuple):
     message: str
     severity: int = 1
     is_transient: bool = False
-
-
-def require_host_maintenance_support(client: Client, command: str) -> None:
-    if not has_reached(get_status(client).feature_level, feature_gates.HOST_MAINTENANCE):
-        raise Conflict(
-            f"`{command}` requires feature level {feature_gates.HOST_MAINTENANCE}",
-            hint="upgrade the cluster with `cloudless upgrade --finish`",
-        )
 
 
 def list_defects(client: Client) -> list[Defect]:

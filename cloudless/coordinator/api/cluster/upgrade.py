@@ -16,7 +16,7 @@ from cloudless.core import keys
 from cloudless.core.cluster.membership.membership_queries import joins_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import View
-from cloudless.core.versions import decide_upgrade_finish
+from cloudless.core.versions import decide_upgrade_finish, describe_unsupported_agents
 from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1 import cluster_pb2 as pb
 
@@ -57,10 +57,11 @@ class UpgradeHandlers:
             name: view.coordinators[name].version if name in view.coordinators else spares.get(name, "")
             for name in names
         }
-        if outdated := [name for name in names if name in spares and not running[name]]:
+        agents = {node.id: node.info.version for node in view.nodes.values() if node.info is not None}
+        if too_old := describe_unsupported_agents(agents):
             raise Conflict(
-                f"the upgrade cannot be finished yet: the spare coordinator {outdated[0]} runs a version before 0.12",
-                hint="upgrade it like the other coordinators",
+                f"the upgrade cannot be finished yet: {'; '.join(too_old)}",
+                hint="upgrade each of these agents with `cloudless upgrade`, or remove its node",
             )
         finishing = decide_upgrade_finish(cluster.feature_level, running)
         if finishing.refusals:
@@ -71,7 +72,7 @@ class UpgradeHandlers:
         answer = {"before": cluster.feature_level, "level": finishing.level}
         if finishing.level == cluster.feature_level:
             return WriteDecision(None, answer)
-        message = f"the feature level was raised from {cluster.feature_level or 'none'} to {finishing.level}"
+        message = f"the feature level was raised from {cluster.feature_level} to {finishing.level}"
         machine = self._access.replica.machine  # the state machine behind `view`
         checked_keys = (keys.CLUSTER, *(keys.coordinator(name) for name in names))
         change = Change(

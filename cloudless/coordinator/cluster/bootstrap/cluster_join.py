@@ -17,10 +17,11 @@ from cloudless import __version__
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.adapters.etcd_process.membership_marker import Marker, MarkerState
 from cloudless.adapters.etcd_process.process import stop_orphan
-from cloudless.coordinator.cluster.bootstrap.discovery import PeerDiscovery, describe_failures
+from cloudless.coordinator.cluster.bootstrap.discovery import DiscoveryRound, PeerDiscovery, describe_failures
 from cloudless.coordinator.cluster.bootstrap.etcd_member_startup import MemberStarter
 from cloudless.coordinator.cluster.peers.one_shot_rpc import call_once
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, UPGRADE_ROUTE, has_reached, level_of
 from cloudless.errors import BootstrapRefused, CloudlessError, DataLost, VersionRefused
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.settings import CoordinatorSettings
@@ -137,19 +138,16 @@ class ClusterJoiner:
         self.gives_up_data = True
         while True:
             round = await self._others.query_single_cluster()
+            _require_supported_members(round)
             await self._member.follow_cluster_ports(round)
-            refusals, version_error = {}, None
+            refusals = {}
             for address in random.sample(round.members, len(round.members)):
                 try:
                     answer = await call_once(
                         self._own.dialler, address, lambda stub: stub.JoinRaftCluster(request, timeout=JOIN_TIMEOUT_S)
                     )
-                except BootstrapRefused:
+                except (BootstrapRefused, VersionRefused):
                     raise
-                except VersionRefused as error:
-                    version_error = (
-                        error  # try other members: 0.1 rejects nodes two minor versions ahead, newer ones do not
-                    )
                 except CloudlessError as error:
                     refusals[address] = error.message
                 else:
@@ -158,9 +156,18 @@ class ClusterJoiner:
                     refusals[address] = (
                         "the cluster ID in the join response differs from the ID that the coordinator reported earlier"
                     )
-            if version_error:
-                raise version_error
             failures = describe_failures(round, refusals, self._others.unresolved())
             self._member.waiting.log(f"waiting to join ({failures})")
             await asyncio.sleep(random.uniform(pause_s / 2, pause_s))
             pause_s = min(pause_s * 1.3, RETRY_PAUSE_MAX_S)
+
+
+def _require_supported_members(round: DiscoveryRound) -> None:
+    """An older cluster would accept this coordinator and give it a vote, although it could never serve there."""
+    for answer in (round.answers[address] for address in round.members):
+        if not has_reached(level_of(answer.version), OLDEST_SUPPORTED_LEVEL):
+            raise VersionRefused(
+                f"cannot join the cluster, because coordinator {answer.node_id} runs a version before "
+                f"{OLDEST_SUPPORTED_LEVEL}",
+                hint=UPGRADE_ROUTE,
+            )

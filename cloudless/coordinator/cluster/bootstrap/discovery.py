@@ -168,7 +168,7 @@ class PeerDiscovery:
 
     def _learned_addresses(self) -> list[str]:
         learned = prune_cache(self._learned.coordinators, self._clock.wall_ms())
-        # A data directory that was rebuilt, or written by an earlier version, has addresses only in the progress file.
+        # A data directory that is old or was rebuilt may have addresses only in the progress file.
         return [coordinator.address for coordinator in learned if coordinator.id != self._settings.node_id] or sorted(
             {*self._log_progress.addresses.values()}
         )

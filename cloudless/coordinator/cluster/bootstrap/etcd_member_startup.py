@@ -8,7 +8,7 @@ connects them to each other (`raft_address_change`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -29,8 +29,9 @@ from cloudless.coordinator.cluster.bootstrap.etcd_data_check import RestartCheck
 from cloudless.coordinator.cluster.bootstrap.process_tuning import etcd_memory_limit, raise_etcd_priority
 from cloudless.coordinator.cluster.bootstrap.raft_address_change import update_member_addresses
 from cloudless.coordinator.cluster.bootstrap.rejoin_policy import query_promotion_blocker
-from cloudless.coordinator.cluster.membership.feature_level import require_compatible_version
+from cloudless.coordinator.cluster.membership.feature_level import StartupLevelCheck
 from cloudless.coordinator.cluster.membership.port_move import LocalPorts, PortsChanged
+from cloudless.coordinator.cluster.peers.one_shot_rpc import query_bootstrap_status
 from cloudless.coordinator.identity.credentials import CoordinatorCredentials
 from cloudless.core.cluster.seeds.addresses import is_ip, join_address, split_address
 from cloudless.errors import (
@@ -46,6 +47,7 @@ from cloudless.errors import (
 from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.flags import MemberConfig, gateway_url
 from cloudless.etcd.timing_profiles import PROFILES
+from cloudless.rpc.v1.cluster_pb2 import GetFormationResponse
 from cloudless.settings import CoordinatorSettings
 
 WAIT_LOG_INTERVAL_S = 10.0
@@ -234,9 +236,14 @@ class MemberStarter:
 
         store = EtcdStore(self._settings.etcd_client_address, self._own.etcd_client)
         try:
-            await require_compatible_version(store, __version__, say)
+            await StartupLevelCheck(store, self.admin, self._settings.node_id, self._query_peers, say).run(__version__)
         finally:
             await store.close()
+
+    async def _query_peers(self, spare_addresses: Sequence[str]) -> list[GetFormationResponse]:
+        round = await self._others.query()
+        spares = await query_bootstrap_status(self._own.dialler, spare_addresses)
+        return [*spares.values(), *(round.answers[address] for address in round.responders.usable)]
 
     async def _wait_until_ready(self) -> None:
         assert self.supervisor is not None

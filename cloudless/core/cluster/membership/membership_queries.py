@@ -37,7 +37,7 @@ def autopilot_status_of(view: View) -> AutopilotStatus:
 def count_peak_voters(view: View, voters: int) -> int:
     """Return the highest number of voters that the cluster has had, given the current number.
 
-    Before feature level 0.12, that number was not recorded. Such a cluster has had a second member if its autopilot has
+    A stored status may lack that number. Such a cluster has had a second member if its autopilot has
     ever acted, or if a second coordinator has an identity.
     """
     status = autopilot_status_of(view)

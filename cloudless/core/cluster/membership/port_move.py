@@ -18,13 +18,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
-from cloudless.core import feature_gates
 from cloudless.core.cluster.membership.member_status import MemberView
 from cloudless.core.cluster.seeds.common_ports import UNCOMMON_PORTS, has_common_port, is_local, port_of
 from cloudless.core.model import PortProtocol, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.versions import has_reached, level_of
 
 
 class CoordinatorAddresses(Protocol):
@@ -65,8 +63,6 @@ def list_blockers(view: View, members: Sequence[MemberView]) -> Iterator[str]:
             continue
         if not node.reachable:
             yield f"node {node_id} is offline; start it, or remove it with `cloudless node remove {node_id}`"
-        elif not has_reached(level_of(node.info.version), feature_gates.FREE_PORTS):
-            yield f"the agent on node {node_id} has version {node.info.version}; upgrade it with `cloudless node add`"
     for _, workload in sorted(view.workloads.items()):
         record = workload.record
         for port in sorted(_list_node_ports(record) & set(UNCOMMON_PORTS.values())):

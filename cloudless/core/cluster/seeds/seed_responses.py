@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 class Responder:
     """The identity that a coordinator reports in a discovery response.
 
-    `cluster_id` is "" if the coordinator does not belong to a cluster. `instance_id` is "" for older versions.
+    `cluster_id` is "" if the coordinator does not belong to a cluster.
     `supersedes` lists the clusters from which this cluster was rebuilt; their members now belong to this cluster.
     """
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 from cloudless.core.cluster.seeds.host_address import ADDRESS_HINT
 from cloudless.core.monitoring.doctor.finding import Finding, FindingTemplate, Severity
 from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.versions import UPGRADE_ROUTE
 
 _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
 _REPLACE_HOST = (
@@ -141,6 +142,10 @@ _VERSIONS = (
     FindingTemplate("version-skew", _W, "coordinators run different versions: {versions}",
         "finish the upgrade; `cloudless cluster upgrade --check` prints the restart order",
         "Mixed versions are expected only during an upgrade."),
+    FindingTemplate("level-unsupported", _W,
+        "the cluster is at feature level {level}, which is too old for this version of cloudless to change",
+        UPGRADE_ROUTE,
+        "This version can only read from the cluster."),
     FindingTemplate("upgrade-unfinished", _N,
         "all coordinators run version {version}, but the cluster is still at feature level {level}",
         "run `cloudless cluster upgrade --finish`; afterwards, you can no longer downgrade to version {level}",

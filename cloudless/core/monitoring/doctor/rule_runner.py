@@ -37,6 +37,7 @@ from cloudless.core.monitoring.doctor.network_rules import (
 from cloudless.core.monitoring.doctor.problem_rules import FALLBACK_FINDINGS, merge_problems
 from cloudless.core.monitoring.doctor.slow_route_rules import add_slow_paths, check_slow_routes
 from cloudless.core.monitoring.doctor.storage_rules import check_disks, check_store_space
+from cloudless.core.monitoring.doctor.upgrade_check import check_supported_level
 from cloudless.core.monitoring.doctor.volume_rules import check_volume_copies
 
 OPEN_FILES_MIN = 4_096
@@ -55,6 +56,7 @@ _CLUSTER_RULES: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     check_nodes,
     check_certificates,
     check_memory_limits,
+    check_supported_level,
     check_agent_versions,
     check_plain_mode,
     check_docker,

@@ -1,6 +1,6 @@
 """Check whether the cluster can be upgraded to a version, and plan the restart order of the coordinators.
 
-cloudless can be upgraded from the cluster's feature level to any newer version, and downgraded back to that level
+cloudless can be upgraded from a supported feature level to a newer version, and downgraded back to that level
 (`core.versions`). etcd follows its own upgrade rules. A coordinator is restarted only while all other coordinators are
 healthy. Followers restart first, then the host of the etcd leader, and finally the leader, so that each election
 happens only once. Agents are upgraded after the coordinators and downgraded before them, so an agent is never newer
@@ -12,7 +12,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cloudless.core.versions import Level, format_level, level_of, parse_level, parse_version
+from cloudless.core.monitoring.doctor.facts import ClusterFacts
+from cloudless.core.monitoring.doctor.finding import Finding
+from cloudless.core.monitoring.doctor.finding_catalog import create_finding
+from cloudless.core.versions import (
+    UPGRADE_ROUTE,
+    Level,
+    format_level,
+    is_unsupported,
+    level_of,
+    list_rolling_upgrade_blockers,
+    parse_level,
+    parse_version,
+)
 
 REFUSED = "refused"
 VOTERS_MIN = 3
@@ -76,7 +88,10 @@ def check_upgrade(
 
     `agents` maps node IDs to agent versions. `level` is the cluster's feature level, or "" if it is unknown.
     """
+    versions = [coordinator.version for coordinator in coordinators]
+    too_old = list_rolling_upgrade_blockers(target.version, level, versions, agents or {})
     refusals = (
+        *(f"{blocker}; {UPGRADE_ROUTE}" for blocker in too_old),
         *_check_health(coordinators),
         *_check_cloudless_version(coordinators, target, parse_level(level)),
         *_check_etcd_version(coordinators, target),
@@ -86,6 +101,11 @@ def check_upgrade(
     order = sorted(changing, key=lambda coordinator: (coordinator.leader, coordinator.raft_leader, coordinator.id))
     notes = _list_notes(coordinators, changing, target) if changing else _list_final_notes(agents or {}, target, level)
     return UpgradeCheckResult(refusals, tuple(coordinator.id for coordinator in order), tuple(notes))
+
+
+def check_supported_level(cluster: ClusterFacts) -> Iterator[Finding]:
+    if is_unsupported(cluster.feature_level):
+        yield create_finding("level-unsupported", "", level=cluster.feature_level)
 
 
 def _check_health(coordinators: Sequence[RunningCoordinator]) -> Iterator[str]:

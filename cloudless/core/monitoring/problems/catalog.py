@@ -117,6 +117,8 @@ _CONDITIONS = (
         "For a minute, the node's clock has differed from those of its coordinators by over 30 seconds."),
     ProblemKind("node-certificate-expiring", ERROR,
         "The agent has not renewed its own certificate, and less than a quarter of the lifetime is left."),
+    ProblemKind(node_condition.AGENT_TOO_OLD, ERROR,
+        "The agent is too old for the coordinators. Its tasks keep running, but the node gets no new tasks."),
     ProblemKind(node_condition.ADDRESS_CHANGED, ERROR,
         "The host has another IP address, but its agent or coordinator still uses the old one."),
     ProblemKind(node_condition.ADDRESS_UPDATED, WARNING,

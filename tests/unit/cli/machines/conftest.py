@@ -11,5 +11,4 @@ def ssh_addresses(monkeypatch):
     addresses = {}
     monkeypatch.setattr(public_addresses, "find_ssh_host", lambda machine: machine.ssh.target)
     monkeypatch.setattr(public_addresses, "resolve_host", lambda name: addresses.get(name, []))
-    monkeypatch.setattr(public_addresses, "has_feature_level", lambda client, level: True)
     return addresses

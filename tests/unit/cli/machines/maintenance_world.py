@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
+from cloudless import __version__
 from cloudless.adapters.pki.certificate import pin_of, to_pem
 from cloudless.adapters.pki.csr import new_key
 from cloudless.cli.machines.host_maintenance import host_boot, retirement
@@ -18,6 +19,7 @@ from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.client.connection import DEFAULT_COORDINATORS
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.versions import level_of
 from cloudless.errors import Conflict, Unavailable
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.node_pb2 import Node
@@ -54,7 +56,7 @@ class World:
         self.keys = {name: pin_of(host.certificate) for name, host in self.hosts.items()}
         self.nodes, self.members = {}, {}
         for n, name in enumerate(self.hosts, 1):
-            self.nodes[name] = Node(id=name, phase="READY", info={"address": f"192.0.2.{n}:1", "version": "0.12.0"})
+            self.nodes[name] = Node(id=name, phase="READY", info={"address": f"192.0.2.{n}:1", "version": __version__})
             self.members[name] = Member(id=n, name=name, health="healthy", peer_urls=[f"https://192.0.2.{n}:2"])
         self.volumes, self.repositories, self.artifacts, self.tasks, self.workloads = {}, [], [], [], []
         self.leader, self.copies_correctly, self.replicates = "h1", True, True
@@ -123,7 +125,7 @@ class World:
     def _get_status(self, responder):
         header = {"leader_id": self.leader, "coordinator_id": responder}
         running = [{"record": {"id": n, "api_address": f"{n}.invalid:1"}} for n in self.members if self.hosts[n].is_up]
-        return {"feature_level": "0.12", "header": header, "coordinators": running}
+        return {"feature_level": level_of(__version__), "header": header, "coordinators": running}
 
     def _predict_loss(self, lost):
         remaining = sum(member.health == "healthy" for name, member in self.members.items() if name not in lost)

@@ -57,11 +57,10 @@ def test_only_a_new_host_is_labeled(rig, tmp_path, monkeypatch, ssh_addresses, i
     assert (machine.error, node.spec.labels.get(PUBLIC_ADDRESS_LABEL)) == (None, expected)
 
 
-def test_below_the_feature_level_the_command_is_only_printed(monkeypatch, capsys):
-    monkeypatch.setattr(public_addresses, "has_feature_level", lambda client, level: level != "0.13")
+def test_for_an_existing_host_the_command_is_only_printed(monkeypatch, capsys):
     monkeypatch.setattr(public_addresses, "list_nodes", lambda client: [Node(id="h1")])
     monkeypatch.setattr(public_addresses, "label_node", label_node := MagicMock())
-    public_addresses.store_public_address(MagicMock(), Machine(Ssh("a", (), None), id="h1"), PUBLIC)
+    public_addresses.store_public_address(MagicMock(), Machine(Ssh("a", (), None), id="h1"), PUBLIC, is_new=False)
     label_node.assert_not_called()
     assert f"`cloudless node label h1 {PUBLIC_ADDRESS_LABEL}={PUBLIC}`" in capsys.readouterr().err
 

@@ -15,13 +15,13 @@ from cloudless.cli.commands.hosts import upgrade as command
 from cloudless.cli.machines import cluster_hosts, remote_install
 from cloudless.cli.machines.cluster_hosts import ClusterHost
 from cloudless.cli.machines.remote_host import Machine
-from cloudless.cli.machines.upgrade import rolling_upgrade
+from cloudless.cli.machines.upgrade import cluster_state, rolling_upgrade
 from cloudless.cli.machines.upgrade.cluster_state import ClusterState, Service
 from cloudless.cli.options import confirmation
 from cloudless.cli.options.client_options import Options
 from cloudless.client.operations.backups import state as backups
 from cloudless.client.operations.cluster import upgrade
-from cloudless.core.versions import level_of
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, UPGRADE_ROUTE, level_of
 from cloudless.errors import StartupError
 from cloudless.rpc.v1.backup_pb2 import StoreBackupResponse
 from cloudless.rpc.v1.cluster_pb2 import Member
@@ -30,6 +30,7 @@ from cloudless.rpc.v1.objects_pb2 import TaskDesired
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Task
 
+LATEST = f"{OLDEST_SUPPORTED_LEVEL}.0"
 ORDER = ["coordinator c", "coordinator b", "coordinator a", "agent a", "agent c", "agent b"]
 
 
@@ -42,8 +43,8 @@ class Cluster:
         self.nodes = {name: Node(id=name, phase="READY") for name in "abc"}
         self.damage = lambda: setattr(self.members["c"], "health", "dead")
         self.members = {name: Member(name=name, health="healthy", raft_leader=name == "b") for name in "abc"}
-        self.versions = {Service(name, role): "0.11.0" for name in "abc" for role in ("coordinator", "agent")}
-        self.feature_level, self.events, self.fences, self.failing, self.damaging = "0.11", [], {}, "", ""
+        self.versions = {Service(name, role): LATEST for name in "abc" for role in ("coordinator", "agent")}
+        self.feature_level, self.events, self.fences, self.failing, self.damaging = level_of(LATEST), [], {}, "", ""
 
     @property
     def hosts(self):
@@ -122,6 +123,7 @@ def cluster(monkeypatch):
     queries = ("observe_cluster", "list_current_roles", "list_outdated_roles")
     for name in (*queries, "stage_bundle", "switch_service", "update_program"):
         monkeypatch.setattr(rolling_upgrade, name, getattr(cluster, name))
+    monkeypatch.setattr(cluster_state, "observe_cluster", cluster.observe_cluster)
     monkeypatch.setattr(backups, "store_backup", cluster.store_backup)
     monkeypatch.setattr(upgrade, "finish_upgrade", cluster.finish_upgrade)
     monkeypatch.setattr(cluster_hosts, "open_cluster_hosts", lambda options, access: nullcontext(cluster))
@@ -209,10 +211,25 @@ def test_a_restart_must_also_fit_within_the_stop_after_of_a_task(cluster):
     assert cluster.fences == {"agent a": 20, "agent b": 15}
 
 
-def test_an_agent_below_the_feature_level_is_not_rolled_back(cluster):
+def test_an_unsupported_level_is_refused_before_any_change(cluster):
+    cluster.feature_level = "0.13"
+    error = run("-y").exception
+    assert "feature level 0.13" in error.message
+    assert (error.hint, cluster.events) == (UPGRADE_ROUTE, [])
+
+
+def test_an_unsupported_agent_is_refused_before_any_change(cluster):
+    cluster.versions[Service("b", "agent")] = "0.13.0"
+    error = run("-y").exception
+    assert "the agent on node b runs version 0.13.0" in error.message
+    assert (error.hint, cluster.events) == (UPGRADE_ROUTE, [])
+
+
+def test_an_unsupported_agent_of_upgraded_coordinators_is_upgraded_without_a_rollback(cluster):
+    cluster.versions[Service("c", "coordinator")] = __version__
     cluster.versions[Service("b", "agent")] = "0.10.0"
     run("-y")
-    assert (cluster.restarts, cluster.rollbacks) == (ORDER, ORDER[:-1])
+    assert (cluster.restarts, cluster.rollbacks) == (ORDER[1:], ORDER[1:-1])
 
 
 @pytest.mark.parametrize(

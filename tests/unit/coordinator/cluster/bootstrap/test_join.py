@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 
+from cloudless import __version__
 from cloudless.adapters.etcd_process.datadir import DataDir
 from cloudless.coordinator.cluster.bootstrap.cluster_join import ClusterJoiner
 from cloudless.coordinator.cluster.bootstrap.discovery import PeerDiscovery
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL
 from cloudless.errors import CloudlessError, VersionRefused
 from cloudless.rpc.v1 import cluster_pb2 as pb
 from cloudless.settings import CoordinatorSettings
@@ -24,15 +26,18 @@ ADMITTED = pb.JoinRaftClusterResponse(
 
 
 class Members:
-    """Coordinators of a cluster; those at `refusing` let nobody in who is two minor versions ahead, as 0.1 does."""
+    """The coordinators of a cluster. The one at `OLD` runs `old_version`."""
 
-    def __init__(self, *refusing: str) -> None:
-        self.refusing = refusing
+    def __init__(self, old_version: str, refusal: CloudlessError | None = None) -> None:
+        self.versions = {OLD: old_version, NEW: __version__}
+        self.refusal = refusal
+        self.requests = 0
 
     def open(self, address: str) -> Any:
         async def answer(request: pb.JoinRaftClusterRequest, timeout: float) -> pb.JoinRaftClusterResponse:
-            if address in self.refusing:
-                raise VersionRefused("more than one minor version ahead")
+            self.requests += 1
+            if self.refusal:
+                raise self.refusal
             return ADMITTED
 
         def stub(*_: object, **__: object) -> Callable[..., Awaitable[pb.JoinRaftClusterResponse]]:
@@ -46,7 +51,11 @@ class Members:
     async def formation(self, addresses: Any) -> dict[str, pb.GetFormationResponse]:
         return {
             address: pb.GetFormationResponse(
-                node_id=address[:3], phase="member", etcd_cluster_id="9", instance_id=address
+                node_id=address[:3],
+                phase="member",
+                etcd_cluster_id="9",
+                instance_id=address,
+                version=self.versions[address],
             )
             for address in addresses
         }
@@ -81,16 +90,19 @@ async def join(path: Path, members: Members) -> Config:
     return started
 
 
-@pytest.mark.parametrize("_attempt", range(5))  # in whichever order they are asked
-async def test_one_that_an_older_member_takes_for_too_new_is_let_in_by_a_newer_one(
-    tmp_path: Path, _attempt: int
-) -> None:
-    started = await join(tmp_path, Members(OLD))
+async def test_a_coordinator_joins_members_of_the_latest_release(tmp_path: Path) -> None:
+    started = await join(tmp_path, Members(f"{OLDEST_SUPPORTED_LEVEL}.0"))
     assert (started.initial_cluster, started.initial_cluster_state) == ((("c2", "http://c2:3000"),), "existing")
 
 
-async def test_one_that_every_member_refuses_ends_with_the_reason(tmp_path: Path) -> None:
-    with pytest.raises(VersionRefused) as refused:
-        await join(tmp_path, Members(OLD, NEW))
-    assert isinstance(refused.value, CloudlessError)
-    assert "ahead" in refused.value.message
+@pytest.mark.parametrize("version", ["", "0.13.0"])
+async def test_a_coordinator_does_not_ask_to_join_an_unsupported_member(tmp_path: Path, version: str) -> None:
+    members = Members(version)
+    with pytest.raises(VersionRefused, match="coordinator old runs a version before"):
+        await join(tmp_path, members)
+    assert members.requests == 0
+
+
+async def test_a_refusal_of_the_version_ends_the_start(tmp_path: Path) -> None:
+    with pytest.raises(VersionRefused, match="too old"):
+        await join(tmp_path, Members(__version__, VersionRefused("too old")))

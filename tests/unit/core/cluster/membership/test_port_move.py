@@ -72,13 +72,12 @@ def test_no_coordinator_restarts_without_a_member_list():
 
 
 def test_hosts_that_cannot_take_part_in_the_test_block_the_move():
-    def node(version, reachable=True):
-        return SimpleNamespace(info=NodeInfo(id="n", version=version), reachable=reachable)
+    def node(reachable=True):
+        return SimpleNamespace(info=NodeInfo(id="n"), reachable=reachable)
 
-    nodes = {"good": node("0.7.0"), "off": node("0.7.0", reachable=False), "old": node("0.6.0")}
+    nodes = {"good": node(), "off": node(reachable=False)}
     blockers = list_blockers(SimpleNamespace(nodes=nodes, workloads={}), [member("a"), member("b", linked=False)])
     assert [blocker.partition(";")[0] for blocker in blockers] == [
         "coordinator b is not healthy",
         "node off is offline",
-        "the agent on node old has version 0.6.0",
     ]

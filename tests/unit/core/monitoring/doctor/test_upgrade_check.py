@@ -188,3 +188,14 @@ def test_a_small_cluster_gets_a_note_about_blocked_writes() -> None:
 
 def test_an_upgrade_is_rejected_if_no_coordinator_responds() -> None:
     assert not check_upgrade((), UpgradeTarget(version="1.5.0")).allowed
+
+
+@pytest.mark.parametrize(
+    ("level", "agent", "reason"), [("0.13", "0.14.0", "feature level 0.13"), ("0.14", "0.13.0", "node n1 runs version")]
+)
+def test_an_old_cluster_must_first_reach_the_oldest_supported_level(level, agent, reason):
+    cluster = running("0.14.0", "0.14.0", "0.14.0")
+    (refusal,) = check_upgrade(cluster, UpgradeTarget(version="1.5.0"), {"n1": agent}, level).refusals
+    assert reason in refusal
+    assert "docs/reference/older-versions.md" in refusal
+    assert check_upgrade(cluster, UpgradeTarget(version="0.14.0"), {"n1": agent}, level).allowed
