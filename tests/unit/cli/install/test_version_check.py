@@ -13,7 +13,7 @@ from cloudless.errors import Unavailable, VersionRefused
 from cloudless.rpc.v1.cluster_pb2 import GetStatusResponse
 from cloudless.settings import read_agent_settings, read_coordinator_settings
 
-ENVIRON = {"CLOUDLESS_NODE_ID": "h1", "CLOUDLESS_TLS_ENABLED": "false"}
+ENVIRON = {"CLOUDLESS_NODE_ID": "h1", "CLOUDLESS_TLS_ENABLED": "false", "CLOUDLESS_ALLOW_PLAIN_NETWORK": "true"}
 COORDINATOR = read_coordinator_settings(ENVIRON | {"CLOUDLESS_BOOTSTRAP": "true"})
 NODE = read_agent_settings(ENVIRON | {"CLOUDLESS_COORDINATOR_ADDR": "127.0.0.1:1"})
 

@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from cloudless.adapters.data_location.record import DUE_FILE
+from cloudless.adapters.data_location.record import DUE_FILE, FAILURE_FILE
 from cloudless.cli.machines.host_maintenance import data_move
 from cloudless.cli.machines.ssh import CommandResult
 from tests.unit.cli.machines.maintenance_world import World
@@ -20,11 +20,8 @@ class DiskWorld(World):
     def __init__(self, monkeypatch):
         super().__init__(monkeypatch)
         monkeypatch.setattr(data_move, "RECONNECT_INTERVAL_S", 0)
-        self.location, self.failures, self.rejection, self.level = self.hosts["h1"].data_location, 0, "", "0.14"
-        self.can_move_volumes = True
-
-    def _get_status(self, responder):
-        return {**super()._get_status(responder), "feature_level": self.level}
+        self.location, self.failures, self.rejection = self.hosts["h1"].data_location, 0, ""
+        self.can_move_volumes, self.is_disk_full, self.unstored = True, False, {}
 
     def _list_drain_moves(self, node_id):
         return super()._list_drain_moves(node_id) if self.can_move_volumes else []
@@ -33,17 +30,21 @@ class DiskWorld(World):
         words = shlex.split(command)
         if words[-1].startswith("realpath"):
             return CommandResult(0, words[-1].split()[-1], "")
+        if str(FAILURE_FILE) in command:
+            return CommandResult(0, json.dumps(self.unstored), "")
         if "move-data" not in words:
             return super()._run_ssh(target, command)
         if self.rejection:
             return CommandResult(5, "", self.rejection)
         if "--request" in words:
-            self.location["phase"] = "requested"
+            self.location.update(phase="requested", target_id=str(len(self.changes)))
             self._change("--request")
         return CommandResult(0, json.dumps({"data_dir": "/data", "size_bytes": 1, "free_bytes": 2}), "")
 
     def _modify_host(self, name, script):
-        if "systemctl reboot" in script and str(DUE_FILE) in script:
+        if "systemctl reboot" in script and self.is_disk_full:
+            self.unstored = self.location | {"phase": "", "error": "No space left on device"}
+        elif "systemctl reboot" in script and str(DUE_FILE) in script:
             result = {"error": "the power failed"} if self.failures else {"disk": "/mnt/data", "old_copy": "/data.old"}
             self.location.update(result, phase="")
             self.failures = max(0, self.failures - 1)
@@ -65,11 +66,9 @@ def test_protected_volumes_leave_by_a_planned_move_and_a_repetition_changes_noth
     assert world.changes == changes
 
 
-def test_nothing_changes_if_the_host_rejects_the_disk_or_the_cluster_is_not_upgraded(world):
+def test_nothing_changes_if_the_host_rejects_the_disk(world):
     world.rejection = "error: the disk is too small\nhint: use a larger disk\n"
     assert "host h1: the disk is too small\nhint: use a larger disk" in world.run(MOVE).stderr
-    world.level = "0.13"
-    assert "requires feature level 0.14" in world.run(MOVE).stderr
     assert not world.changes
 
 
@@ -79,6 +78,14 @@ def test_a_failed_copy_is_an_error_and_returns_the_node_to_service(world):
     assert result.exit_code
     assert "was not moved to /mnt/data: the power failed" in result.stderr
     assert (world.hosts["h1"].reboots, world.nodes["h1"].spec.cordoned) == (1, False)
+
+
+def test_a_failure_that_the_full_disk_cannot_store_is_reported_and_the_move_can_be_repeated(world):
+    world.is_disk_full = True
+    assert "was not moved to /mnt/data: No space left on device" in world.run(MOVE).stderr
+    assert not world.nodes["h1"].spec.cordoned
+    world.is_disk_full = False
+    assert world.run(MOVE).exit_code == 0
 
 
 def test_a_volume_that_would_fail_over_during_the_copy_prevents_the_move(world):
