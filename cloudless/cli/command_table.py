@@ -1,4 +1,4 @@
-"""The top-level commands and their aliases. `overview` selects the commands that `cloudless --help` lists."""
+"""The top-level commands. `overview` selects the commands that `cloudless --help` lists."""
 
 from __future__ import annotations
 
@@ -123,22 +123,11 @@ COMMANDS = {
     ),
 }
 LINUX_ONLY = ("agent", "coordinator", "dev", "etcd")
-ALIASES = {
-    "nodes": "node", "workloads": "workload", "wl": "workload", "tasks": "task", "event": "events",
-    "coordinators": "cluster", "contexts": "context", "tokens": "token", "identities": "identity",
-    "certificates": "certificate", "cert": "certificate", "certs": "certificate",
-    "namespaces": "namespace", "ns": "namespace", "secrets": "secret", "volumes": "volume",
-    "registries": "registry", "configs": "config", "images": "image", "folders": "folder",
-    "credentials": "credential", "backups": "backup", "notifications": "notify", "notification": "notify",
-    "problems": "problem", "deploy": "up", "users": "user",
-}  # fmt: skip
-
-
 GROUP_BY_VERB = {
     **dict.fromkeys(("get", "list", "describe", "inspect", "apply", "delete", "scale", "explain"), "workload"),
     **dict.fromkeys("build cp history kill ls pull restart rm run start stats stop top".split(), "compose"),
     **dict.fromkeys(("add", "cordon", "uncordon", "drain", "label", "reboot", "retire"), "node"),
-    **dict.fromkeys(("create", "init", "members", "leader"), "cluster"),
+    **dict.fromkeys(("create", "members", "leader"), "cluster"),
     "restore": "backup",
     "invite": "user",
     "drill": "dev",

@@ -188,18 +188,6 @@ class MemberStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class HashKv:
-    """The hash of all keys up to `hash_revision`.
-
-    The hashes of two members are comparable only if their `compact_revision` is equal.
-    """
-
-    hash: int
-    compact_revision: int
-    hash_revision: int
-
-
-@dataclass(frozen=True, slots=True)
 class Alarm:
     """An alarm raised by a member: NOSPACE or CORRUPT."""
 
@@ -284,20 +272,6 @@ class EtcdAdmin:
     async def move_leader(self, target_id: int) -> None:
         """Transfer Raft leadership to `target_id`. Raises NotRaftLeader if this member is not the leader."""
         await self._call("maintenance/transfer-leadership", {"targetID": str(target_id)}, changes=True)
-
-    async def hash_kv(self, revision: int = 0) -> HashKv:
-        """Return the hash of this etcd member's key-value data at `revision`. A revision of 0 selects the latest
-        revision.
-
-        This scans the whole database. `maintenance/hash` is not used, because it hashes the whole file, which differs
-        between healthy members.
-        """
-        body = {"revision": str(revision)}
-        response = await self._call("maintenance/hashkv", body, read_timeout_s=_LONG_READ_TIMEOUT_S)
-        # hash_revision was added in etcd 3.6. Earlier versions hash the requested revision, or else the revision in the
-        # header.
-        hashed = _int(response, "hash_revision") or revision or _int(response.get("header", {}), "revision")
-        return HashKv(_int(response, "hash"), _int(response, "compact_revision"), hashed)
 
     async def alarms(self) -> tuple[Alarm, ...]:
         response = await self._call("maintenance/alarm", {"action": "GET"})

@@ -65,15 +65,7 @@ _LAZY = {
 }
 
 
-@click.group(
-    cls=LazyGroup,
-    lazy=_LAZY,
-    aliases={
-        "info": "status", "inspect": "status", "health": "status", "ls": "members", "list": "members",
-        "init": "create", "found": "bootstrap", "hygiene": "maintenance",
-        "backup": "snapshot", "snapshots": "snapshot", "backups": "snapshot",
-    },
-)  # fmt: skip
+@click.group(cls=LazyGroup, lazy=_LAZY)
 def cluster() -> None:
     """Manage the coordinators: membership, leadership, health, backups."""
 

@@ -59,6 +59,7 @@ class World:
 
     def _serve(self, coordinator):
         answers = {
+            "GET_STATUS": lambda _: {},
             "LIST_NODES": lambda _: {"nodes": self.nodes.values()},
             "LIST_MEMBERS": lambda _: {"members": self.members.values()},
             "GET_AUTOPILOT": lambda _: {
