@@ -60,6 +60,7 @@ class World:
     def _serve(self, coordinator):
         answers = {
             "GET_STATUS": lambda _: {},
+            "GET_NETWORK": lambda _: {"settings": {"encryption": {"state": "off"}}},
             "LIST_NODES": lambda _: {"nodes": self.nodes.values()},
             "LIST_MEMBERS": lambda _: {"members": self.members.values()},
             "GET_AUTOPILOT": lambda _: {
