@@ -2,7 +2,7 @@
 
 A request is never redirected, retried or sent through a proxy. An asynchronous request has threads of its own, so a
 hung server cannot exhaust a shared pool. It has no timeout, but cancelling it ends these threads immediately. aiohttp
-is not used, because it would add 8 MB to every agent.
+and urllib3 are not used, because they would add 8 MB and 0.6 MB to every agent.
 """
 
 from __future__ import annotations

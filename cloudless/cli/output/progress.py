@@ -1,6 +1,7 @@
 """Show the progress of a command with one line per step.
 
-On a terminal, the line of the current step or wait is updated in place.
+On a terminal, the line of the current step or wait is updated in place. The live display of `rich` is not used, because
+`terminal.py` escapes the sequences that move the cursor.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 A table is fitted to the terminal width without truncating any cell. Empty columns are dropped, long text is wrapped,
 and the terminal wraps whatever is still too wide. Cell contents are untrusted, so control characters and line breaks
-are escaped. `rich` is imported only if a cell must be wrapped or contains non-ASCII characters.
+are escaped. `rich` is imported only if a cell must be wrapped or contains non-ASCII characters, because its
+import takes 50 ms, and its own tables take 0.5 ms for each row.
 """
 
 from __future__ import annotations
