@@ -19,7 +19,7 @@ from cloudless.cli.options.write_options import if_revision_option, request_id_o
 FILE_BYTES_MAX = 1024 * 1024
 
 
-@click.group(cls=LazyGroup, aliases={"create": "set"})
+@click.group(cls=LazyGroup)
 def certificate() -> None:
     """Manage the HTTPS certificates of routes.
 

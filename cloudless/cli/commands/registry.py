@@ -13,7 +13,7 @@ from cloudless.cli.options.name_completion import REGISTRY
 from cloudless.cli.options.secret_input import read_text_value
 
 
-@click.group(cls=LazyGroup, aliases={"rm": "logout"})
+@click.group(cls=LazyGroup)
 def registry() -> None:
     """Manage the registry credentials that nodes use to pull images.
 

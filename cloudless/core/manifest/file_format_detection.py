@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from cloudless.core.text.field_reader import quote
 
-_MIGRATION_GUIDE_HINT = "see docs/start/other-tools.md"
+_MIGRATION_GUIDE_HINT = "see docs/guides/manifests.md"
 _COMPOSE_KEYS = {"version", "name", "services", "networks", "volumes", "configs", "secrets", "include"}
 _LISTED_SERVICES_MAX = 5
 

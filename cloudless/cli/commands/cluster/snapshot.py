@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _FILE = click.Path(path_type=Path, dir_okay=False)
 
 
-@click.group(cls=LazyGroup, aliases={"create": "save", "get": "fetch", "show": "inspect", "check": "verify"})
+@click.group(cls=LazyGroup)
 def snapshot() -> None:
     """Manage backups of the cluster state. They contain no volume data; use `cloudless backup` for volumes."""
 
