@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
 from functools import partial
 from typing import Any
@@ -72,11 +72,8 @@ class TargetHandlers:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         tested = await self._prepare(view, request, context)
         if is_move(view, tested.record):
-            move = self._build_move(tested, request)
-            move.check_separation(is_strict=False)
-            async with move.pause():
-                await move.verify(accepts_faults=False, accepts_risks=True)
-                written = await self._store(tested, request, context, move)
+            attempt = self._move(tested, request, context, is_strict=False, accepts_faults=False, accepts_risks=True)
+            written = await self._replay_on_conflict(attempt, request, context)
         else:
             written = await self._store(tested, request, context)
         return pb.SetBackupTargetResponse(
@@ -89,17 +86,19 @@ class TargetHandlers:
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
         settings = request.target
         settings.options.CopyFrom(request.options)
-        existing = catalog.get_target(view, settings.name)
-        if has_same_address(existing, _parse_request(view, settings)[0]):
-            written = await self._replay_move(existing, settings, context)
-        else:
+
+        async def attempt() -> WriteResult:
             require_movable(view, settings.name)
             tested = await self._prepare(view, settings, context)
-            move = self._build_move(tested, settings)
-            move.check_separation(is_strict=True)
-            async with move.pause():
-                await move.verify(accepts_faults=request.force, accepts_risks=request.force)
-                written = await self._store(tested, settings, context, move)
+            force = request.force
+            return await self._move(
+                tested, settings, context, is_strict=True, accepts_faults=force, accepts_risks=force
+            )
+
+        if (moved := _find_moved_target(view, settings)) is not None:
+            written = await self._replay_move(moved, settings, context)
+        else:
+            written = await self._replay_on_conflict(attempt(), settings, context)
         response = pb.MoveBackupTargetResponse(header=self._access.header(written.revision), **written.answer)
         response.warnings.extend(await wait_until_recoverable(self._access, settings.name))
         return response
@@ -132,9 +131,34 @@ class TargetHandlers:
             target = replace(target, version_access=await probe_version_access(target, tested))
         return _TestedTarget(target, probe, warnings)
 
-    def _build_move(self, tested: _TestedTarget, request: pb.SetBackupTargetRequest) -> TargetMove:
+    async def _move(
+        self,
+        tested: _TestedTarget,
+        request: pb.SetBackupTargetRequest,
+        context: Any,
+        *,
+        is_strict: bool,
+        accepts_faults: bool,
+        accepts_risks: bool,
+    ) -> WriteResult:
         copy = with_credentials(self._issuer, tested.record, *_parse_all_credentials(request))
-        return TargetMove(self._access, self._context.backup_repositories, copy, tested.probe)
+        move = TargetMove(self._access, self._context.backup_repositories, copy, tested.probe)
+        move.check_separation(is_strict=is_strict)
+        async with move.pause():
+            await move.verify(accepts_faults=accepts_faults, accepts_risks=accepts_risks)
+            return await self._store(tested, request, context, move)
+
+    async def _replay_on_conflict(
+        self, attempt: Awaitable[WriteResult], request: pb.SetBackupTargetRequest, context: Any
+    ) -> WriteResult:
+        """Never deny a move that an earlier attempt has committed while this one was running."""
+        try:
+            return await attempt
+        except Conflict:
+            view = await self._access.read_view(common_pb2.ReadOptions(), context)
+            if (moved := _find_moved_target(view, request)) is None:
+                raise
+            return await self._replay_move(moved, request, context)
 
     async def _replay_move(
         self, target: BackupTargetRecord, request: pb.SetBackupTargetRequest, context: Any
@@ -268,6 +292,12 @@ class TargetHandlers:
 
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.DeleteDamagedStatesResponse(header=self._access.header(written.revision), **written.answer)
+
+
+def _find_moved_target(view: View, request: pb.SetBackupTargetRequest) -> BackupTargetRecord | None:
+    """Return the stored target if it already has the requested address. Raises NotFound."""
+    existing = catalog.get_target(view, request.name)
+    return existing if has_same_address(existing, _parse_request(view, request)[0]) else None
 
 
 def _parse_request(
