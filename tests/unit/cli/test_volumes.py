@@ -31,7 +31,7 @@ def test_volumes_are_listed_and_named(coordinator):
     coordinator.answer(rpc_catalog.LIST_VOLUMES, volume_pb2.ListVolumesResponse(volumes=[DATA]))
     line = run(coordinator, "volume", "list").stdout.splitlines()[1].split()
     assert line[:5] == ["default", "db.data.0", "IN_USE", "agent-1", "db-a"]
-    assert run(coordinator, "volumes", "list", "-o", "name").stdout == "volume/db.data.0\n"
+    assert run(coordinator, "volume", "list", "-o", "name").stdout == "volume/db.data.0\n"
 
 
 def test_data_go_only_after_a_yes(coordinator):

@@ -6,16 +6,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from cloudless.core import feature_gates
 from cloudless.core.backups.restores.backup_selection import Backup, select_newest
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS
 from cloudless.core.backups.wal.periods import WalPeriod, find_base_stream, is_growing, list_periods
 from cloudless.core.backups.wal.sources import get_window_s
 from cloudless.core.model import RestoreSource
-from cloudless.core.state.cluster_view import View, feature_level_of
+from cloudless.core.state.cluster_view import View
 from cloudless.core.text.backup_labels import format_backup_time
-from cloudless.core.versions import has_reached
 from cloudless.errors import Conflict
 
 FUTURE_MAX_MS = 120_000
@@ -56,15 +54,6 @@ def select_point(view: View, namespace: str, name: str, at_ms: int, now_ms: int)
     if periods and not is_backup_time:
         warnings.append(f"the archived log of volume {name} does not cover that time, so an earlier backup is used")
     return RestorePoint(backup, backup.source, warnings)
-
-
-def exclude_microseconds(view: View, source: RestoreSource, at_ms: int, excluded_us: int) -> RestoreSource:
-    """End a replay within the millisecond `at_ms`. Before the feature level allows that, omit the millisecond."""
-    if not (excluded_us and source.wal_stream_id and source.captured_at_ms == at_ms):
-        return source
-    if has_reached(feature_level_of(view), feature_gates.EXACT_RESTORE_TIMES):
-        return replace(source, excluded_us=excluded_us)
-    return replace(source, captured_at_ms=at_ms - 1)
 
 
 def extend_with_log(backup: Backup, at_ms: int = 0) -> RestoreSource:

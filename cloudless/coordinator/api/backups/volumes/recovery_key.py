@@ -14,7 +14,7 @@ from cloudless.coordinator.api.secrets.secret_store_preconditions import require
 from cloudless.coordinator.api.state_access import WriteDecision
 from cloudless.coordinator.backups.volumes.secrets import decrypt_key_ring, generate_recovery_key
 from cloudless.coordinator.identity.certificate_issuer import Issuer
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.backups.recovery.key_replacement import plan_key_update
 from cloudless.core.backups.volumes.catalog import find_recovery_key
 from cloudless.core.identity.key_rotation import key_rotation_unchanged
@@ -56,7 +56,7 @@ class RecoveryKeyHandlers:
 
 
 def require_backup_support(view: View) -> None:
-    require_encryption(view, "volume backups", feature_gates.VOLUME_BACKUPS)
+    require_encryption(view, "volume backups")
 
 
 def is_key_pending(view: View) -> bool:
