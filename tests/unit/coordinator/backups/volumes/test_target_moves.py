@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.coordinator.backups.volumes.target_probe import TargetProbe
 from cloudless.core import keys
 from cloudless.core.backups.recovery.readiness import assess_targets
 from cloudless.core.backups.recovery.state_backups import get_status, is_backup_due
@@ -25,7 +26,6 @@ pytestmark = pytest.mark.extended
 @asynccontextmanager
 async def protected_rig(directory):
     async with backup_rig(directory) as rig:
-        await rig.upgrade("0.14")
         await rig.protect()
         yield rig
 
@@ -173,6 +173,24 @@ async def test_a_retry_and_the_event_have_the_warnings(tmp_path, command):
         assert "only with the cluster's records" in first.warnings[0]
         assert second.warnings == first.warnings
         assert first.warnings[0] in rig.list_events("BackupTargetSet")[-1]
+
+
+@virtually
+async def test_a_retry_succeeds_if_the_first_attempt_commits_during_its_probe(tmp_path, monkeypatch):
+    options, probe = {"request_id": "the-request"}, TargetProbe.run
+
+    async def commit_during_probe(*arguments, **named):
+        monkeypatch.setattr(TargetProbe, "run", probe)
+        result = await probe(*arguments, **named)
+        await move(rig, options=options)
+        return result
+
+    async with protected_rig(tmp_path) as rig:
+        copy_files(rig)
+        monkeypatch.setattr(TargetProbe, "run", commit_during_probe)
+        async with rig.lead():
+            assert (await move(rig, options=options)).repository_count == 1
+        assert (read_target(rig).url, read_target(rig).paused_until_ms) == (NEW, 0)
 
 
 @virtually
