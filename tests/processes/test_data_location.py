@@ -1,14 +1,16 @@
 """Tests of moving the agent's data directory between real file systems, including interruptions at every step."""
 
 import os
+import shutil
 import subprocess
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from cloudless.adapters.data_location import move, preflight, record
+from cloudless.adapters.data_location import attachment, move, preflight, record
 from cloudless.adapters.data_location.attachment import attach_data, find_start_obstacle, read_mounts
 from cloudless.adapters.data_location.move import DataMover
 from cloudless.cli.install import installer
@@ -16,6 +18,7 @@ from cloudless.cli.install.systemd import ServiceState
 from cloudless.cli.machines.host_maintenance import host_cleanup
 from cloudless.errors import Conflict, HostNotReady
 from cloudless.settings import read_agent_settings
+from tests.harness.failing_writes import FailingWrites, Fault
 
 pytestmark = pytest.mark.root
 POOL_BYTES = 8 << 20
@@ -32,7 +35,7 @@ class Host:
         self.fstab = set()
 
     def open_mover(self, data_dir=None):
-        return DataMover(data_dir or self.data, 1, self.root / "record.json", self.root / "in-use")
+        return DataMover(data_dir or self.data, 1, self.root / "record.json", self.root / "run/in-use")
 
     def add_disk(self, name, megabytes=64):
         path = self.root / name
@@ -51,7 +54,11 @@ class Host:
 
     def boot(self):
         self.unmount(self.data)
-        (self.root / "in-use").unlink(missing_ok=True)
+        for path in (self.root / "run").iterdir():
+            path.unlink()
+        return self.restart_agent()
+
+    def restart_agent(self):
         mover = self.open_mover()
         mover.prepare_start(mount_wait_s=0)
         return mover.location
@@ -77,6 +84,7 @@ class Host:
 def host(tmp_path, monkeypatch):
     host = Host(tmp_path)
     (host.data / "volumes").mkdir(parents=True)
+    (tmp_path / "run").mkdir()
     (host.data / "volumes/rows").write_text("1")
     with (host.data / "pool.img").open("wb") as pool:
         pool.truncate(POOL_BYTES)
@@ -152,6 +160,115 @@ def test_a_move_that_is_interrupted_after_the_switch_completes_at_the_next_boot(
     assert (host.data / "volumes/rows").stat().st_dev == disk.stat().st_dev
     with pytest.raises(HostNotReady, match="does not contain the agent's current data"):
         host.open_mover(old_copy).prepare_start()
+
+
+def repeat(host, disk):
+    """The user repeats `node move-data`."""
+    if host.open_mover().location.disk != str(disk):
+        host.move_to(disk)
+
+
+def stay(host, disk):
+    """The user gives up the move, and the host reboots later."""
+    host.boot()
+
+
+def restart(host, disk):
+    """Only the agent restarts. It must then have stored the result, which is all that is left after a reboot."""
+    location = host.restart_agent()
+    assert record.parse_record((host.root / "record.json").read_text()) == location
+
+
+def reset(host, disk):
+    """Return to the time before the first move, which is faster than creating another disk."""
+    host.unmount(host.data)
+    for path in (host.data, Path(f"{host.data}.old"), disk / record.STORE):
+        shutil.rmtree(path, ignore_errors=True)
+    (host.root / "record.json").unlink(missing_ok=True)
+    (host.data / "volumes").mkdir(parents=True)
+    (host.data / "volumes/rows").write_text("1")
+
+
+@pytest.fixture
+def writes(host, monkeypatch):
+    writes = FailingWrites(monkeypatch, is_volatile=lambda path: Path(path).is_relative_to(host.root / "run"))
+    writes.watch(move, "sync_filesystem")
+    for module in (move, attachment):
+        writes.watch(module, "run_program")
+    return writes
+
+
+@pytest.mark.parametrize("follow_up", [repeat, stay, restart])
+@pytest.mark.parametrize("fault", Fault)
+def test_any_failed_write_of_a_move_ends_it_with_a_true_record_and_current_data(host, writes, fault, follow_up):
+    disk, rows = host.add_disk("disk"), host.data / "volumes/rows"
+
+    def request():
+        reset(host, disk)
+        host.open_mover().request(disk)
+        (host.root / record.DUE_FILE.name).touch()
+
+    request()
+    count = writes.count_writes(host.boot)
+    assert count > 20
+    for number in range(1, count + 1):
+        request()
+        has_started = False
+        with writes.fail(number, fault), suppress(HostNotReady):
+            has_started = bool(host.boot())
+        if not has_started:  # systemd restarts the agent.
+            host.restart_agent()
+
+        location = host.open_mover().location
+        is_moved = rows.stat().st_dev == disk.stat().st_dev
+        assert (location.phase, bool(location.disk), bool(location.error)) == ("", is_moved, not is_moved), number
+        assert rows.read_text() == "1"
+        rows.write_text("2")
+
+        # A disk that has accepted no write at all still has the request, which the next boot then carries out.
+        is_due = (host.root / record.DUE_FILE.name).exists() and fault is Fault.FULL_DISK
+        will_move = is_moved or follow_up is repeat or (follow_up is stay and is_due)
+        follow_up(host, disk)
+
+        location = host.open_mover().location
+        assert (location.phase, rows.read_text()) == ("", "2"), number
+        assert bool(location.disk) == (rows.stat().st_dev == disk.stat().st_dev) == will_move
+
+
+@pytest.mark.parametrize("fault", Fault)
+def test_a_request_and_a_deletion_can_be_repeated_after_any_failed_write(host, writes, fault):
+    disk, rows = host.add_disk("disk"), host.data / "volumes/rows"
+    request = (lambda: None, lambda: host.open_mover().request(disk))
+    deletion = (lambda: host.move_to(disk), lambda: host.open_mover().delete_old_copy())
+    for prepare, step in (request, deletion):
+        reset(host, disk)
+        prepare()
+        for number in range(1, writes.count_writes(step) + 1):
+            reset(host, disk)
+            prepare()
+            rows.write_text("2")
+            with writes.fail(number, fault), suppress(OSError):
+                step()
+            host.restart_agent()
+            repeat(host, disk)
+            host.open_mover().delete_old_copy()
+            assert (rows.read_text(), rows.stat().st_dev) == ("2", disk.stat().st_dev)
+            assert not Path(f"{host.data}.old").exists()
+
+
+def test_the_current_data_is_not_deleted_if_the_system_disk_loses_the_switch(host):
+    disk = host.add_disk("disk")
+    moved = host.move_to(disk)
+    (host.data / "volumes/rows").write_text("2")
+    before = record.DataLocation(
+        data_dir=moved.data_dir, target=moved.disk, target_id=moved.store_id, phase=record.VERIFYING
+    )
+    record.save_record(before, host.root / "record.json")
+
+    with pytest.raises(HostNotReady, match="does not contain the agent's current data"):
+        host.boot()
+
+    assert (moved.content_dir / "volumes/rows").read_text() == "2"
 
 
 def test_without_the_disk_the_agent_waits_and_the_old_copy_cannot_be_deleted(host):
@@ -274,7 +391,7 @@ def test_retiring_the_host_deletes_the_moved_data_and_the_old_copy(host, monkeyp
     assert delete_data(host, monkeypatch).returncode == 0
 
     assert os.listdir(disk) == ["lost+found"]
-    assert sorted(os.listdir(host.root)) == ["disk", "disk.img", "in-use"]
+    assert sorted(os.listdir(host.root)) == ["disk", "disk.img", "run"]
 
 
 def test_retiring_the_host_fails_until_its_disk_is_mounted(host, monkeypatch):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cloudless.adapters.data_location.attachment import read_mounts
 from cloudless.adapters.data_location.programs import query_program
-from cloudless.adapters.data_location.record import STORE, DataLocation, has_store
+from cloudless.adapters.data_location.record import STORE, STORE_ID, DataLocation, has_store
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.adapters.host.mounts import Mount
 from cloudless.core.unit_formatting import size
@@ -71,7 +71,9 @@ def _check_directory(location: DataLocation, target: Path) -> None:
         if target.is_relative_to(source):
             raise Conflict(f"{target} is inside the data directory {source}", hint="mount the new disk elsewhere")
     store = target / STORE
-    is_in_use = store.is_symlink() or (store.exists() and bool(os.listdir(store)))
+    names = os.listdir(store) if store.exists() else []
+    # An interrupted write of the ID leaves only its temporary file.
+    is_in_use = store.is_symlink() or any(not name.startswith(f".{STORE_ID}.") for name in names)
     if is_in_use and not has_store(str(target), location.target_id):
         raise Conflict(f"the directory {store} is not empty", hint="rename or delete it, or select another directory")
 

@@ -95,8 +95,6 @@ def sync_folder(
     read: ReadContent,
     mounted: Collection[str] = (),
     *,
-    marks_generated: bool = True,
-    marks_preexisting: bool = True,
     reverted: Collection[str] = (),
 ) -> list[str]:
     """Copy a version of an uploaded folder into a persistent volume. Return the paths that were not updated. Raises
@@ -115,9 +113,9 @@ def sync_folder(
     tree = VolumeTree(volume)
     servers = {database.kind for database in find_databases(volume, with_sqlite=False)}
     is_rollback = applied.digest in reverted
-    # The sync of the failed release may be unfinished, in which case the applied version is still the restored one.
+    # An unfinished sync is undone by a rollback, or earlier if a task of the applied version restarts.
     latest = applied.begun[-1] if applied.begun else applied.index
-    undoes_latest = is_rollback or bool(reverted and applied.begun)
+    undoes_latest = is_rollback or bool(applied.begun and (reverted or target.digest == applied.digest))
     unreverted = find_changed([latest], new).keys() & applied.preexisting if undoes_latest else set()
     new = keep_entries(new, latest, unreverted)
     guarded = find_protected_paths(
