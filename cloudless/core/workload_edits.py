@@ -38,7 +38,7 @@ def plan_edit(view: View, existing: WorkloadRecord, edit: WorkloadEdit, now_ms: 
     if spec == existing.spec and annotations == existing.annotations:
         return None
     update = change_spec(view, existing, spec, now_ms)
-    record = replace(update.record, annotations=annotations, env_names=env_order(spec.env, feature_level_of(view)))
+    record = replace(update.record, annotations=annotations, env_names=env_order(spec.env))
     return replace(update, record=record)
 
 

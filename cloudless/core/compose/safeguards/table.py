@@ -23,6 +23,7 @@ from cloudless.core.compose.safeguards.exposure import find_exposed_services
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
 from cloudless.core.compose.safeguards.folder_deletions import find_deleted_files
 from cloudless.core.compose.safeguards.missing_secrets import find_missing_secrets
+from cloudless.core.compose.safeguards.older_defaults import find_closed_service_ports
 from cloudless.core.compose.safeguards.passwords import find_changed_passwords
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import UserError
@@ -100,6 +101,7 @@ SAFEGUARDS: tuple[Requirement | RiskRule, ...] = (
     RiskRule(_find_database_changes, _PRODUCTION),
     RiskRule(find_deleted_files, FrontEnd.CHECKOUT),
     RiskRule(find_exposed_services, _PRODUCTION),
+    RiskRule(find_closed_service_ports, _PRODUCTION),
     RiskRule(find_online_clones, _PRODUCTION),
     RiskRule(hidden_data.find_removed_services, _PRODUCTION),
     RiskRule(console_changes.find_removed_mounts, FrontEnd.CONSOLE),

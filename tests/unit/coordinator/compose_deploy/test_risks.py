@@ -1,5 +1,6 @@
 """The coordinator's part of the safeguards: the console's list, release sources, and concurrent releases."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -43,6 +44,16 @@ async def test_a_risk_is_always_listed_and_needs_a_confirmation_unless_the_file_
     with pytest.raises(Conflict, match=cause):
         await shop.deploy(FILE, env)
     assert (await shop.deploy(FILE + "x-cloudless: {confirmRisks: false}", env)).release == 2
+
+
+async def test_closing_the_open_port_of_a_stored_service_is_a_risk_once(shop):
+    text = FILE.replace("image: x", "image: x, expose: [80]")
+    await shop.deploy(text, "PW=hunter1")
+    await shop.put(keys.workload("shop", "db"), replace(shop["db"], defaults_level="0.2"))
+    with pytest.raises(Conflict, match="port 80 of service db would no longer be reachable"):
+        await shop.deploy(text, "PW=hunter1")
+    await shop.deploy(text, "PW=hunter1", confirmed=True)
+    assert not (await shop.plan(text, "PW=hunter1")).plan.risks
 
 
 async def test_a_file_for_another_cluster_is_refused(shop):

@@ -13,7 +13,6 @@ from cloudless.coordinator.controllers.image_digests import ImageDigestControlle
 from cloudless.coordinator.workers.manifest_cache import parse_inline
 from cloudless.core import keys
 from cloudless.core.model.node import ARCH_LABEL
-from cloudless.core.tasks.node_features import FIELD_FEATURES, field_feature_of
 from cloudless.rpc.v1 import workload_pb2 as pb
 from tests.harness.builders import build_node
 from tests.harness.virtual_time import running
@@ -45,8 +44,7 @@ async def set_features(shop, features):
 async def run_unpinned(directory):
     """Run a cluster that stores services without registry digests, until the test enters `pinning`."""
     async with run_shop(directory) as shop:
-        # The simulated node does not prefetch images.
-        await set_features(shop, sorted(set(FIELD_FEATURES) - {field_feature_of("0.8")}))
+        await set_features(shop, ())
         shop.images = FakeNodeImages({TAG: OLD})
         yield shop
 

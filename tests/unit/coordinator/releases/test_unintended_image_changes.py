@@ -4,7 +4,6 @@ from cloudless.core import keys
 from cloudless.core.compose.plan.manifests import as_stopped
 from cloudless.core.model import VolumeRecord
 from cloudless.core.registry_images.rollbacks import describe_unrestored_images
-from cloudless.core.tasks.node_features import FIELD_FEATURES
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.agent_pb2 import FindImageResponse
 from tests.harness.builders import build_node
@@ -114,7 +113,7 @@ async def test_the_image_on_the_node_of_the_volume_is_preferred(tmp_path):
         return FindImageResponse(exists=True, digest=OLD if node.id == "n1" else NEW, created_at_ms=int(node.id[1]))
 
     async with run_cluster(tmp_path) as shop:
-        await shop.put(keys.node_info("n2"), build_node("n2", agent_id="a2", capabilities=FIELD_FEATURES))
+        await shop.put(keys.node_info("n2"), build_node("n2", agent_id="a2"))
         await shop.cluster.set_reachable("n2", True)
         await shop.put(keys.volume("shop", "data"), VolumeRecord(namespace="shop", name="data", id="v", node_id="n1"))
         shop.images.find_local = find_local
