@@ -8,7 +8,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.coordinator.identity.caller import is_viewer, require_allowed
-from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.identity.privileges import authorize_run_arguments
 from cloudless.core.manifest.redaction.credential_redaction import redact_command

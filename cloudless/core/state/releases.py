@@ -7,15 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import feature_gates
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PROJECT_LABEL
 from cloudless.core.model import ComposeProjectRecord, ReleaseRecord, ReleaseSummary, WorkloadRecord
-from cloudless.core.state.cluster_view import View, feature_level_of, find_record, list_records
-from cloudless.core.versions import has_reached
-
-
-def stores_releases(view: View) -> bool:
-    return has_reached(feature_level_of(view), feature_gates.RELEASES)
+from cloudless.core.state.cluster_view import View, find_record, list_records
 
 
 def is_compose_service(record: WorkloadRecord) -> bool:

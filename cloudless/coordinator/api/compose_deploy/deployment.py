@@ -23,7 +23,7 @@ from cloudless.coordinator.identity.caller import current_actor
 from cloudless.coordinator.state.release_transactions import add_history, fits
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.artifacts.pinned_versions import list_pins
-from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records, record_removal
 from cloudless.core.compose.plan.steps import ApplyMode

@@ -10,7 +10,7 @@ from cloudless.coordinator.api.state_access import WriteDecision, serialize_requ
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
 from cloudless.coordinator.state.release_transactions import build_rollback
-from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services

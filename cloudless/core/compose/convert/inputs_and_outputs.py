@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.conversion_report import ConversionOutcome, SettingResult
 from cloudless.core.compose.convert.network_features.facts import NetworkFacts
 from cloudless.core.compose.project import SourceLocation
 from cloudless.core.model import PreviewRecord
-from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.versions import has_reached
 
 
@@ -67,8 +65,6 @@ class DeploymentFacts:
     - `remapped_ports`: maps published port numbers to the replacements that the user chose.
     - `networks`: the networks that are in use, and whether the user may join them.
     - `feature_level`: the feature level of the cluster. None without a cluster.
-    - `has_older_agents`: whether the agent of any node is too old for the fields of release 0.7.
-    - `safe_releases`: whether routed services are updated start-first and the cluster rolls back a failed release.
     """
 
     namespace: str = ""
@@ -88,8 +84,6 @@ class DeploymentFacts:
     host_path_node: str = ""
     can_publish_ports: bool = True
     feature_level: str | None = None
-    has_older_agents: bool = False
-    safe_releases: bool = False
     preview: PreviewRecord | None = None
     networks: NetworkFacts = field(default_factory=NetworkFacts)
     remapped_ports: Mapping[int, int] = field(default_factory=dict)
@@ -97,11 +91,6 @@ class DeploymentFacts:
     def supports(self, level: str) -> bool:
         """Return whether the manifests may use the fields of a feature level, such as "1.4"."""
         return self.feature_level is None or has_reached(self.feature_level, level)
-
-
-def is_older_agent(executors: Collection[str], capabilities: Collection[str]) -> bool:
-    """Return whether a node counts for `DeploymentFacts.has_older_agents`. A node without Docker does not."""
-    return "docker" in executors and field_feature_of(feature_gates.COMPOSE_NETWORK_FEATURES) not in capabilities
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

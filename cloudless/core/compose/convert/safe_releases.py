@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from cloudless.core import feature_gates
 from cloudless.core.compose.convert.conversion_report import ComposeSetting
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.project import Project
 
 
 def convert_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> bool:
@@ -18,14 +16,3 @@ def convert_safe_releases(root: ComposeSetting, facts: DeploymentFacts) -> bool:
     setting = root["x-cloudless"]["safeReleases"]
     setting.accept("selects start-first updates and the automatic rollback of failed releases")
     return bool(setting.value) if setting else facts.nodes is not None
-
-
-def suggest_safe_releases(project: Project, facts: DeploymentFacts) -> str:
-    """Return a note for a project that could use safe releases but has not chosen yet, or ""."""
-    has_chosen = "safeReleases" in project.document.get("x-cloudless", {})
-    if facts.safe_releases or has_chosen or not facts.supports(feature_gates.SAFE_RELEASES):
-        return ""
-    return (
-        "to start new versions before the old versions stop, and to roll back failed releases automatically, add "
-        "`x-cloudless: {safeReleases: true}` at the top level of the Compose file"
-    )

@@ -215,7 +215,6 @@ async def test_a_stop_keeps_the_replicas_and_a_start_includes_the_dependencies(s
     "settings",
     [
         ("labels: {traefik.http.routers.a.rule: 'Host(`a.test`)'}", "x-cloudless: {errorPage: page, holdTimeout: 0}"),
-        ("labels: {traefik.http.routers.a.rule: 'Host(`a.test`)'}", "x-cloudless: {error_page: page}"),
         ("x-cloudless: {ingress: [{host: a.test, errorPage: page, holdTimeout: 5s}]}",),
     ],
 )

@@ -24,8 +24,15 @@ from cloudless.client.compose.migration.stored_record import RecordChanged, Reco
 from cloudless.client.compose.service_lifecycle import remove_workloads, stop_workloads
 from cloudless.client.compose.service_startup import start_services
 from cloudless.client.progress import report, warn
-from cloudless.core.compose.hand_back.phases import Action, Command, Phase, find_phase, get_action
-from cloudless.core.compose.hand_back.record import HandBackRecord, build_handed_back_error
+from cloudless.core.compose.hand_back.phases import (
+    Action,
+    Command,
+    Phase,
+    build_handed_back_error,
+    find_phase,
+    get_action,
+)
+from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable

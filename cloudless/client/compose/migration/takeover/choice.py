@@ -26,8 +26,15 @@ from cloudless.client.operations.artifacts.docker_socket import find_docker_sock
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
-from cloudless.core.compose.hand_back.phases import Action, Command, Phase, find_phase, get_action
-from cloudless.core.compose.hand_back.record import HandBackRecord, build_handed_back_error
+from cloudless.core.compose.hand_back.phases import (
+    Action,
+    Command,
+    Phase,
+    build_handed_back_error,
+    find_phase,
+    get_action,
+)
+from cloudless.core.compose.hand_back.record import HandBackRecord
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.errors import Conflict, UserError
