@@ -271,11 +271,7 @@ class Components:
         self.stack.callback(log.close)
         network = self.network
         routes = RouteSampler(
-            log,
-            network.list_routes,
-            network.is_logging_requests,
-            network.is_logging_details,
-            network.get_task_addresses,
+            log, network.list_routes, network.is_logging_requests, get_addresses=network.get_task_addresses
         )
         routes.on_responses = self.service_faults.routes.add_responses
         self._build_request_log(routes)
@@ -292,7 +288,7 @@ class Components:
             network.get_unlogged_routes,
             self.clock,
             is_enabled=settings.proxy_request_log,
-            is_logging=network.is_logging_details,
+            is_logging=network.is_logging_requests,
             boot_id=read_boot_id(),
         )
         self.stack.push_async_callback(self.requests.close)
@@ -395,7 +391,6 @@ class Components:
 
     def build_assignment_gate(self, head: AgentState) -> None:
         self._gate = AssignmentGate(head, self.journal, self.settings.node_id)
-        self._gate.on_feature_level = self._set_feature_level
         self._gate.delete_volumes = self._task_components.volume_deleter.request
         self.stack.callback(self._standby_downloader.update, ())
         self._gate.on_standby_downloads = self._standby_downloader.update
@@ -405,9 +400,7 @@ class Components:
 
     def build_contact_monitors(self) -> None:
         settings, agent_id, boot_id = self.settings, self.agent_id, read_boot_id()
-        id_files = ContainerIdFiles(settings.data_dir)
-        id_files.migrate()
-        ids_dir = str(id_files.directory)
+        ids_dir = str(ContainerIdFiles(settings.data_dir).directory)
         targets = settings.data_dir / "tasks", settings.docker_host, agent_id, ids_dir, str(self._process.groups.scope)
         watchdog, fence_watchdog = Watchdog(*targets), FenceWatchdog(*targets)
         self.stack.callback(watchdog.close)
@@ -423,15 +416,6 @@ class Components:
             fence_watchdog.kill,
             self.clock,
         )
-
-    def _set_feature_level(self, level: str) -> None:
-        self.image_upkeep.set_feature_level(level)
-        self.logs.set_feature_level(level)
-        self.pool.set_feature_level(level)
-        self.network.set_feature_level(level)
-        self.runner.set_feature_level(level)
-        self.usage.feature_level = level
-        self.service_faults.feature_level = level
 
     async def build_node_description(self, head: AgentState) -> None:
         features = await detect_features(self._process.features, self.files.fault)

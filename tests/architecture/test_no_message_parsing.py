@@ -25,7 +25,6 @@ ALLOWED = {
     "client/operations/artifacts/docker_save.py": "errors of Docker",
     "core/orchestration/prefetch/prefetch_status.py": "an error of the operating system",
     "client/compose/run.py": "the path of a manifest field",
-    "client/operations/volumes/volume_move.py": "the path of a request field, from an older coordinator",
     "cli/commands/workload/command_group.py": "prints the first line separately",
     "client/compose/writable_folders/kept_files.py": "shows a folder's local path instead of its name",
     "core/text/folder_names.py": "adds the path to a generated name for display",
@@ -72,6 +71,6 @@ def test_python_code_parses_no_message():
 
 
 def test_the_console_parses_no_message():
-    """The other three files only hide or replace the CLI commands that an error quotes."""
+    """These files only hide or replace the CLI commands that an error quotes."""
     found = {path.name for path in (ROOT / "console/src").rglob("*.js") if JS_SEARCH.search(path.read_text())}
-    assert found == {"legacy_messages.js", "requests.js", "change_dialog.js", "session.js"}
+    assert found == {"requests.js", "change_dialog.js", "session.js"}

@@ -146,7 +146,7 @@ class ScriptedCoordinator(AgentServiceServicer):
                         coordinator_id=self.id,
                         cluster_id=self.cluster_id,
                         heartbeat_period_s=self.period_s,
-                        coordinator_addresses=self.peers,
+                        coordinators=[agent_pb2.KnownCoordinator(id=peer, address=peer) for peer in self.peers],
                     )
                 )
             while (message := await stream.outbox.get()) is not None:

@@ -277,7 +277,7 @@ async def test_a_large_layer_is_compressed_once_and_loaded_before_a_task_needs_i
     changes = ["ENV GREETING=hello", 'CMD ["sh", "-c", "echo $GREETING; cat /version"]']
     laptop.client.import_image_from_data(layer.getvalue(), repository=laptop.repository, tag="base", changes=changes)
     engine, read_bytes = Engine(docker_daemon.host), []
-    async with serving(tmp_path, "0.12", n1=0) as cluster:
+    async with serving(tmp_path, "0.15", n1=0) as cluster:
         with (
             ImagePusher(cluster.client, "default", list_task_nodes=lambda name: ["n1"]) as pusher,
             monkeypatch.context() as patch,

@@ -75,9 +75,7 @@ class AssignmentGate:
         self._writer = CacheWriter(self._write_head)
         self._write_error = ""
         self._node_id = node_id
-        self.feature_level = ""
         self.is_standby_downloading = False
-        self.on_feature_level: Callable[[str], None] = lambda level: None
         self.delete_volumes: Callable[..., None] = lambda volume_ids, purge: None
         self.on_ca_pins: Callable[[Sequence[str], int], None] = lambda pins, revision: None
         self.on_standby_downloads: Callable[[Collection[StandbyDownload]], None] = lambda downloads: None
@@ -139,8 +137,6 @@ class AssignmentGate:
         await self._save_head(
             replace(self.head, term_seen=max(message.term, self.head.term_seen), revision_seen=message.revision)
         )
-        self.feature_level = message.feature_level
-        self.on_feature_level(message.feature_level)
         listed = set()
         for item in message.tasks:
             listed.add(item.id)

@@ -167,7 +167,7 @@ def _describe_kept(volume: Volume, kept: list[str]) -> str:
     kept = ["all files"] if ROOT in kept else kept
     names = ", ".join(ascii(path[-NAME_LENGTH_MAX:])[1:-1] for path in kept[:NAMES_SHOWN_MAX])
     more = f" and {len(kept) - NAMES_SHOWN_MAX} more" if len(kept) > NAMES_SHOWN_MAX else ""
-    # An older CLI splits task messages at "; ", so this message must not contain that separator.
+    # The parts of a task message are joined with "; ", so this part must not contain that separator.
     return (
         f"volume {volume.claim} {KEPT_FILES_MARKER} version of these files instead of the version in the "
         f"pushed folder {volume.folder}: {names}{more}"

@@ -124,7 +124,6 @@ class TaskRunner:
         self._watched: set[tuple[str, int]] = set()
         self._sequence_floor = 0
         self._detached = False
-        self._feature_level = ""
         self._stopping_all = False
 
     # --- public interface ---
@@ -195,15 +194,6 @@ class TaskRunner:
     def report_again(self, task_id: str) -> None:
         """Send a new report for a running task after its mount details, prefetch status or baseline have changed."""
         self.post_event(task_id, Annotated())
-
-    def set_feature_level(self, level: str) -> None:
-        """Report the host names again after a change, because coordinators discard them below their feature level."""
-        if level == self._feature_level:
-            return
-        self._feature_level = level
-        for task in list(self.tasks.values()):
-            if task.hostname:
-                self.report_again(task.id)
 
     def _adopt(self, instances: Iterable[Instance], executors: Collection[str]) -> None:
         for task_id, instance in self.orphans.match(instances, executors).items():

@@ -425,9 +425,7 @@ class Sessions:
                 return
             if session.addresses_due:
                 session.addresses_due = False
-                coordinators = pb.CoordinatorList(
-                    addresses=self._addresses(), coordinators=self._list_known_coordinators()
-                )
+                coordinators = pb.CoordinatorList(coordinators=self._list_known_coordinators())
                 yield pb.CoordinatorMessage(coordinators=coordinators)
             if session.enrolled_due:
                 session.enrolled_due = False
@@ -493,15 +491,9 @@ class Sessions:
                 coordinator_id=self._settings.coordinator_id,
                 cluster_id=cluster.id if cluster else "",
                 heartbeat_period_s=session.sent_period_s,
-                coordinator_addresses=self._addresses(),
                 coordinators=self._list_known_coordinators(),
                 enrolled=self._list_enrolled(),
             )
-        )
-
-    def _addresses(self) -> list[str]:
-        return sorted(
-            record.api_address for record in self._replica.machine.coordinators.values() if record.api_address
         )
 
     def _list_known_coordinators(self) -> list[pb.KnownCoordinator]:

@@ -21,7 +21,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from cloudless import __version__
 from cloudless.core import feature_gates
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.reader import replace_attributes
@@ -32,7 +31,7 @@ from cloudless.core.model import (
     WorkloadSpec,
 )
 from cloudless.core.text.field_reader import to_snake
-from cloudless.core.versions import has_reached, level_of
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, has_reached
 from cloudless.errors import FieldViolation, InvalidSpec
 
 _CHANGED_DEFAULTS = {
@@ -79,14 +78,9 @@ def complete_spec(
     return CompletedSpec(spec, recorded_level(level))
 
 
-def has_older_defaults(record: WorkloadRecord, level: str) -> bool:
-    """Return whether the next deployment changes the defaults of a workload."""
-    return record.has_open_ports
-
-
 def recorded_level(level: str) -> str:
     """Return the feature level to store in a workload's record, where "" would mean 0.1 instead of unknown."""
-    return level or level_of(__version__)
+    return level or OLDEST_SUPPORTED_LEVEL
 
 
 def _omit_wildcard_addresses(spec: WorkloadSpec) -> WorkloadSpec:

@@ -28,7 +28,7 @@ def get_pull_policy(spec: WorkloadSpec | TaskSpec) -> ImagePullPolicy:
 
 
 def inline_digest(spec: TaskSpec) -> TaskSpec:
-    """Move the digest into the image name, which the agents of all releases support."""
+    """Move the digest into the image name."""
     return replace(spec, image=build_reference(spec), image_pull_policy=get_pull_policy(spec), registry_digest="")
 
 

@@ -11,9 +11,8 @@ import pytest
 
 from cloudless.adapters.volume_backups import freezer
 from cloudless.adapters.volume_backups.copy_on_write import try_snapshot
-from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.backups.crash_recovery import SNAPSHOT, clean_up_capture
-from cloudless.agent.backups.dump_command import DumpWriter
+from cloudless.agent.backups.dump_command import run_dump
 from cloudless.core.model import Probe, ProbeKind, TaskState
 from cloudless.core.tasks.probes import ProbeAnswer
 from cloudless.core.tasks.state_machine_types import ProbePurpose
@@ -137,9 +136,7 @@ async def test_a_task_stays_ready_if_docker_reports_it_as_unhealthy(node):
 
 async def test_a_dump_contains_only_the_standard_output_of_a_successful_command(node):
     await node.start()
-    async with node.capture.dump("data", ("sh", "-c", "echo note >&2; head -c 700000 /dev/zero")) as capture:
-        assert (capture.volumes["data"].path / "dump").read_bytes() == bytes(700_000)
-        assert (capture.method, capture.volumes["data"].size_bytes) == ("dump", 700_000)
+    assert await node.dump("echo note >&2; head -c 700000 /dev/zero") == bytes(700_000)
     for script, options, message in (
         ("echo partial; echo no such table >&2; exit 3", {}, "exited with code 3: no such table$"),
         ("true", {}, "printed nothing"),
@@ -147,20 +144,18 @@ async def test_a_dump_contains_only_the_standard_output_of_a_successful_command(
         ("echo data", {"workload": "other"}, "no running task"),
     ):
         with pytest.raises(BackupError, match=message):
-            async with node.capture.dump("data", ("sh", "-c", script), **options):
-                pass
+            await node.dump(script, **options)
     assert node.list_staging() == []
 
 
-async def test_a_dump_whose_end_docker_has_discarded_is_rejected(tmp_path):
+async def test_a_dump_whose_end_docker_has_discarded_is_rejected():
     async def output():
         yield LogChunk("stdout", b"the first rows" * 100)
 
     execution = SimpleNamespace(output=output, wait=lambda: asyncio.sleep(0, result=0))
     target = SimpleNamespace(request=None, executor=SimpleNamespace(exec=lambda _: nullcontext(execution)))
-    writer = DumpWriter(tmp_path / "volume/dump", StagingSpace(tmp_path, 0), lambda *_: None)
     with pytest.raises(BackupError, match="cut off"):
-        await writer.run(target, ("pg_dumpall",), DEADLINE_S)
+        await run_dump(target, ("pg_dumpall",), DEADLINE_S, lambda _: asyncio.sleep(0))
 
 
 @only_process
@@ -193,9 +188,6 @@ async def test_staging_never_fills_the_disk(small_disk):
             await upload_while_the_volume_grows()
         with pytest.raises(InsufficientDiskSpace, match="the copy needs 4"):
             await upload_while_the_volume_grows()
-        with pytest.raises(InsufficientDiskSpace):
-            async with node.capture.dump("data", ("cat", "/dev/zero")):
-                pass
         assert node.list_staging() == []
 
 

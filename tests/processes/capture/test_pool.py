@@ -306,10 +306,8 @@ async def test_a_full_pool_purges_one_deleted_volume_at_a_time(node, monkeypatch
     assert os.listdir(node.pool.subvolumes_dir) == ["copy"]
 
 
-async def test_the_feature_is_reported_only_from_its_feature_level(node):
-    for level, features in (("0.9", {}), ("0.10", {"protect-volumes": ""})):
-        node.volumes.pool.set_feature_level(level)
-        assert node.volumes.pool.describe_features() == features
+async def test_the_feature_is_reported(node):
+    assert node.volumes.pool.describe_features() == {"protect-volumes": ""}
 
 
 async def test_a_backup_reads_a_snapshot_and_freezes_only_for_several_volumes(node):

@@ -40,25 +40,22 @@ def test_a_file_that_is_still_in_a_docker_volume(tmp_path, path, expected):
     assert contains_data(tmp_path / "volume", {path: tmp_path / "docker"}) is expected
 
 
-async def start_and_scan(data_dir, level):
+async def start_and_scan(data_dir):
     """Return whether a new agent process reports the file in an image volume, and the database in a named volume."""
     volumes = VolumeStore(data_dir, lambda: None)
     await volumes.load("agent")
     for volume_id, name in (("image", "app.image-volumes.0"), ("named", "data")):
         await volumes.open_volume(HeldVolume(id=volume_id, namespace="shop", name=name, created_at_ms=1))
     tasks = {"db": SimpleNamespace(desired=SimpleNamespace(keeps_image_volumes=True, volume_ids={"data": "named"}))}
-    state = ImageVolumeState(Ledger(data_dir), ImageVolumeStore(data_dir, volumes), lambda: tasks, feature_level=level)
+    state = ImageVolumeState(Ledger(data_dir), ImageVolumeStore(data_dir, volumes), lambda: tasks)
     await DatabaseScanner(state, volumes).scan()
     image, named = volumes.volumes
     return image.has_data, bool(named.database)
 
 
-@pytest.mark.parametrize(("levels", "expected"), [(["0.12"], True), (["0.11"], False), (["0.12", "0.11"], False)])
-async def test_a_restarted_agent_reports_data_before_it_receives_the_feature_level(tmp_path, levels, expected):
+async def test_the_first_scan_finds_data_in_an_existing_directory(tmp_path):
     for volume_id, name in (("image", "%2Fdata/upload"), ("named", "data/PG_VERSION")):
         path = volume_path(tmp_path, volume_id) / name
         path.parent.mkdir(parents=True)
         path.write_text("17")
-    for level in levels:
-        await start_and_scan(tmp_path, level)
-    assert await start_and_scan(tmp_path, "") == (expected, expected)
+    assert await start_and_scan(tmp_path) == (True, True)

@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from cloudless.agent.tasks.mount_sources import TaskMounts
 from cloudless.coordinator.agents.assignments import _to_assignment
 from tests.unit.core.backups.restores.restores import DATA
@@ -19,12 +17,9 @@ def test_a_skipped_copy_does_not_hide_a_folder_warning(tmp_path):
     assert report.message == "the copy was skipped; a file was kept"
 
 
-@pytest.mark.parametrize(
-    ("level", "expected"), [("0.12", (False, False)), ("0.13", (True, False)), ("0.14", (True, True))]
-)
-def test_the_assignment_enables_the_optional_keys_of_the_sync_state(level, expected):
-    stage = ContainerStage.deploy(level=level)
+def test_the_assignment_enables_the_optional_keys_of_the_sync_state_for_a_0_14_agent():
+    stage = ContainerStage.deploy(level="0.14")
     task = stage.only()
     spec = replace(task.desired.spec, volumes=(replace(DATA, folder="data"),))
     assignment = _to_assignment(stage.view, task._replace(desired=replace(task.desired, spec=spec)))
-    assert (assignment.marks_generated_files, assignment.marks_preexisting_changes) == expected
+    assert (assignment.marks_generated_files, assignment.marks_preexisting_changes) == (True, True)

@@ -72,7 +72,7 @@ async def test_a_malformed_user_is_rejected(cluster, user):
         await read_stream(ExecHandlers(cluster.access, INSECURE).ExecTaskAsUser, start("say", user=user))
 
 
-async def test_an_older_agent_rejects_a_user_instead_of_ignoring_it(cluster, monkeypatch):
+async def test_a_request_that_the_agent_does_not_implement_is_reported(cluster, monkeypatch):
     async def unimplemented(self, requests, context):
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, "")
         yield

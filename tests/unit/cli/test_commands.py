@@ -144,10 +144,9 @@ def test_the_version_is_available_in_machine_readable_form(coordinator: FakeCoor
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_is_printed_for_both_names(shell: str) -> None:
+def test_completion_is_printed(shell: str) -> None:
     output = CliRunner().invoke(cli, ["completion", shell]).output
     assert "_CLOUDLESS_COMPLETE" in output
-    assert "_CLOUDLESSCTL_COMPLETE" in output
 
 
 def test_every_command_listed_can_be_imported() -> None:
@@ -628,7 +627,7 @@ def test_cluster_status_shows_problems_and_exits_by_health(coordinator: FakeCoor
     status = cluster_pb2.GetStatusResponse(
         header=ResponseHeader(leader_id="coordinator-1", term=7),
         health="unavailable",
-        problems=["no quorum: 1 of 3 members answers"],
+        cluster_problems=[{"id": "no-quorum", "severity": "critical", "message": "no quorum: 1 of 3 members answers"}],
         coordinators=[cluster_pb2.CoordinatorStatus(record=record, leader=True, linked=True, member_role="voter")],
         coordinators_away=["coordinator-2"],
     )
@@ -876,17 +875,15 @@ def test_a_drain_may_have_a_deadline_and_a_node_may_be_removed(coordinator: Fake
     assert run(coordinator, "node", "drain", "agent-1", "--deadline", "10m", "--no-wait").exit_code == 0
     assert coordinator.requests[-1].drain_deadline_s == 600
     assert run(coordinator, "node", "drain", "agent-1", "--deadline", "soon").exit_code == 2
-    coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
+    for method in (rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUME_BACKUPS, rpc_catalog.REMOVE_NODE):
+        coordinator.answer(method, method.response())
     assert run(coordinator, "node", "remove", "agent-1", "agent-2").stdout.split() == [
         "node/agent-1", "removed", "node/agent-2", "removed",
     ]  # fmt: skip
     assert run(coordinator, "node", "remove", "agent-1", "agent-2", "--request-id", "x").exit_code == 2
 
 
-@pytest.mark.parametrize(("name", "file"), [("bootstrap", "cloudless.bootstrap"), ("found", "cloudless.founding")])
-def test_the_bootstrap_file_is_where_scripts_look_for_it(
-    name: str, file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_bootstrap_file_is_where_scripts_look_for_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    assert CliRunner().invoke(cli, ["cluster", name]).exit_code == 0
-    assert [path.name for path in tmp_path.iterdir()] == [file]
+    assert CliRunner().invoke(cli, ["cluster", "bootstrap"]).exit_code == 0
+    assert [path.name for path in tmp_path.iterdir()] == ["cloudless.bootstrap"]

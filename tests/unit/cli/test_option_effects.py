@@ -195,13 +195,11 @@ def test_setting_a_value_names_the_paths_that_its_rollout_discards(coordinator, 
 
 
 def test_scaling_to_zero_waits_until_the_tasks_on_reachable_nodes_have_stopped(coordinator, run):
-    states = iter((["STOPPING", "UNKNOWN"], ["UNKNOWN"]))
+    outcomes = iter(({"state": "pending", "reason": "stopping"}, {"state": "succeeded"}))
 
-    def list_tasks(request):
-        tasks = [{"desired": {"desired": "DESIRED_STOPPED"}, "state": state} for state in next(states)]
-        return workload_pb2.ListTasksResponse(tasks=tasks)
+    def get_rollout(request):
+        return workload_pb2.GetRolloutResponse(outcome={"generation": 1, **next(outcomes)})
 
-    coordinator.answer(rpc_catalog.LIST_TASKS, list_tasks)
-    coordinator.answer(rpc_catalog.GET_ROLLOUT, workload_pb2.GetRolloutResponse())  # No outcome, as before 0.6.
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, get_rollout)
     result = run("workload scale web 0 --wait")
-    assert (result.exit_code, len(sent(coordinator, rpc_catalog.LIST_TASKS))) == (0, 2)
+    assert (result.exit_code, len(sent(coordinator, rpc_catalog.GET_ROLLOUT))) == (0, 2)

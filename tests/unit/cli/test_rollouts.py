@@ -257,24 +257,6 @@ def test_the_coordinators_outcome_overrides_the_task_counts(coordinator: FakeCoo
     assert [request.generation for request in coordinator.requests] == [0, 2]
 
 
-@pytest.mark.usefixtures("_print_every_wait")
-def test_a_scale_down_waits_for_surplus_tasks_with_an_older_coordinator(coordinator: FakeCoordinator) -> None:
-    stopped = rollout_of(desired=0, active=0, running=0, ready=0, updated=0)
-    steps = iter([rollout_of(desired=0, active=1, running=1, ready=1, updated=1), stopped, stopped])
-    task = pb.Task(desired=objects.TaskDesired(desired=objects.DESIRED_STOPPED))
-    states = iter(["RUNNING", "UNKNOWN"])
-    coordinator.answer(rpc_catalog.SCALE_WORKLOAD, pb.ScaleWorkloadResponse())
-    coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda _: next(steps))
-    coordinator.answer(
-        rpc_catalog.LIST_TASKS,
-        lambda _: pb.ListTasksResponse(tasks=[pb.Task(desired=task.desired, state=next(states))]),
-    )
-    result = run(coordinator, "scale", "web", "0", "--wait")
-    assert result.exit_code == 0
-    assert result.stderr.endswith("1 task has not stopped yet\nworkload/web: 0 of 0 ready, 0 updated\n")
-    assert next(steps, None) is None
-
-
 def stopping_rollout(**counts: Any) -> pb.GetRolloutResponse:
     response = rollout_of("COMPLETED", **counts)
     response.surplus = 1

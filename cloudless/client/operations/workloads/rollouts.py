@@ -60,11 +60,6 @@ def get_rollout(client: Client, namespace: str, name: str, *, read: ReadOptions 
     return client.call(GET_ROLLOUT, GetRolloutRequest(read=read, namespace=namespace, name=name))
 
 
-def poll_rollout(watch: RolloutWatch, name: str, generation: int = 0) -> GetRolloutResponse:
-    """Return the status of a workload with the `outcome` for `generation`, or for the latest rollout."""
-    return watch.read(name, generation)
-
-
 def list_revisions(client: Client, namespace: str, name: str, *, read: ReadOptions | None = None) -> list[Revision]:
     """Return the current and previous templates of a workload, newest first."""
     return list(client.call(LIST_REVISIONS, ListRevisionsRequest(read=read, namespace=namespace, name=name)).revisions)

@@ -72,7 +72,7 @@ async def coordinating(cluster, own_id="c1", **more):
 
 
 @asynccontextmanager
-async def serving(level="0.3", **more):
+async def serving(level="0.15", **more):
     """A cluster whose workload `web` has the ready task `t1`."""
     async with leading() as cluster:
         await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))

@@ -93,7 +93,7 @@ async def with_logins(**passwords: bytes) -> AsyncIterator[tuple[Cluster, Sessio
             SessionSettings(coordinator_id="coordinator-1"),
             decrypt_secret=lambda version, label: version.sealed,
         )
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.3"))
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.15"))
         for name, password in passwords.items():
             await log_in(cluster, f"{name}.io", password)
         await use_image(cluster, "t1", f"{next(iter(passwords))}.io/team/web")

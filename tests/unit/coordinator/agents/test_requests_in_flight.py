@@ -42,7 +42,7 @@ async def measure_stop(cluster, own, proxy, request_s, task):
 @virtually
 async def test_the_stop_signal_waits_for_a_request_from_another_node(timeout_s, request_s, task, waits_s):
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         Node().following(sessions) as own,
         Node("n2").following(sessions) as far,
     ):
@@ -64,7 +64,7 @@ async def test_the_stop_signal_waits_for_a_request_from_another_node(timeout_s, 
 @virtually
 async def test_only_the_last_task_behind_a_published_port_is_not_drained(published, routes, has_other_task, waits_s):
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         Node().following(sessions) as own,
         Node("n2").following(sessions) as far,
     ):
@@ -82,7 +82,7 @@ async def test_only_the_last_task_behind_a_published_port_is_not_drained(publish
 @virtually
 async def test_the_last_task_is_drained_if_the_update_removes_the_last_route():
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         Node().following(sessions) as own,
         Node("n2").following(sessions) as far,
     ):
@@ -107,7 +107,7 @@ async def test_requests_are_also_reported_through_another_coordinator():
             await CLOCK.sleep(0.05)
 
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         coordinating(cluster, "c2") as peer,
         Node().following(sessions) as own,
         Node("n2").following(peer) as far,
@@ -119,7 +119,7 @@ async def test_requests_are_also_reported_through_another_coordinator():
 @virtually
 async def test_the_requests_of_a_node_that_has_become_unreachable_are_not_waited_for():
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         Node().following(sessions) as own,
         Node("n2").following(sessions) as far,
     ):
@@ -131,7 +131,7 @@ async def test_the_requests_of_a_node_that_has_become_unreachable_are_not_waited
 
 @virtually
 async def test_without_a_coordinator_the_requests_of_the_own_proxy_are_waited_for():
-    async with serving("0.5") as (cluster, sessions):
+    async with serving("0.15") as (cluster, sessions):
         async with Node().following(sessions) as own:
             pass
         assert await measure_stop(cluster, own, own, 12, local("t1")) == pytest.approx(12, abs=0.3)
@@ -146,7 +146,7 @@ async def test_the_stop_signal_waits_until_the_local_proxy_has_counted_its_reque
     apply_s, request_s, stop_after_s, waits_s
 ):
     async with (
-        serving("0.5") as (cluster, sessions),
+        serving("0.15") as (cluster, sessions),
         Node().following(sessions) as own,
         Node("n2").following(sessions),
     ):

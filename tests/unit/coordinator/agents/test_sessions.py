@@ -205,27 +205,6 @@ async def test_a_full_store_keeps_no_known_agent_out_and_takes_its_facts_later()
 
 
 @virtually
-async def test_devices_are_stored_from_their_feature_level_on_also_of_agents_that_were_there_before() -> None:
-    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.1"))
-        agent = Agent(sessions, agent_id="a")
-        stream = asyncio.create_task(agent.run())
-        await eventually(lambda: "assignments" in agent.heard)
-        told = build_node("n1", agent_id="a", devices=("/dev/ttyUSB0",))
-        agent.say(agent_pb2.AgentMessage(info=to_message(told, objects_pb2.NodeInfo)))
-        await asyncio.sleep(10)
-        assert cluster.replica.machine.nodes["n1"].info.devices == ()
-        agent.say(agent_pb2.AgentMessage(heartbeat=agent_pb2.Heartbeat(sequence=1)))
-        await eventually(lambda: "heartbeat_ack" in agent.heard)
-        with pytest.raises(NodeIdInUse):
-            await Agent(sessions, agent_id="another", devices=("/dev/its-own",)).run()
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.2"))
-        await eventually(lambda: cluster.replica.machine.nodes["n1"].info.devices == ("/dev/ttyUSB0",))
-        stream.cancel()
-        await asyncio.gather(stream, return_exceptions=True)
-
-
-@virtually
 async def test_agents_are_notified_once_when_cluster_growth_lengthens_the_heartbeat_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -364,30 +343,15 @@ async def test_no_task_arrives_before_its_login_though_it_was_placed_while_login
 
 
 @virtually
-async def test_finishing_an_upgrade_does_not_store_the_outdated_hello_of_a_standby_session() -> None:
+async def test_the_memory_use_is_stored():
     async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.3"))
-        agent, info = Agent(sessions), to_message(build_node("n1", memory_reserve_mb=256), objects_pb2.NodeInfo)
-        agent.said_first(agent_pb2.AgentMessage(hello={"info": info, "role": agent_pb2.SESSION_ROLE_WARM}))
-        async with running(agent.run()):
-            await asyncio.sleep(10)
-            await cluster.put(keys.node_info("n1"), build_node("n1", zone="newer"))
-            await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.5"))
-            await asyncio.sleep(10)
-            assert cluster.replica.machine.nodes["n1"].info.zone == "newer"
-
-
-@pytest.mark.parametrize(("level", "stored_percent"), [("0.12", 0), ("0.13", 40)])
-@virtually
-async def test_the_memory_use_is_stored_only_at_its_feature_level(level, stored_percent):
-    async with serving() as (cluster, sessions), running(sessions.run(), sessions.maps.run()):
-        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level=level))
+        await cluster.put(keys.CLUSTER, ClusterRecord(id="c1", feature_level="0.15"))
         await cluster.replica.linearize(timeout_s=1)
         agent, info = Agent(sessions), to_message(build_node("n1", memory_used_percent=40), objects_pb2.NodeInfo)
         agent.said_first(agent_pb2.AgentMessage(hello={"info": info}))
         async with running(agent.run()):
             await asyncio.sleep(10)
-            assert cluster.replica.machine.nodes["n1"].info.memory_used_percent == stored_percent
+            assert cluster.replica.machine.nodes["n1"].info.memory_used_percent == 40
 
 
 @pytest.mark.parametrize(("incarnation", "zone"), [(7, "stored"), (8, "hello")])

@@ -39,7 +39,7 @@ RIVALS = {
 @virtually
 async def test_one_of_two_rivals_wins_and_the_other_once_that_is_deleted(rivals, order):
     first, second = RIVALS[rivals][::order]
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         with pytest.raises(Conflict):
             await apply(made.workloads, first, second)
         elsewhere = WorkloadHandlers(build_access(made.cluster))
@@ -54,7 +54,7 @@ async def test_one_of_two_rivals_wins_and_the_other_once_that_is_deleted(rivals,
 
 @virtually
 async def test_what_only_looks_alike_is_no_rival():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await asyncio.gather(
             *(
                 apply(made.workloads, document)
@@ -72,7 +72,7 @@ async def test_what_only_looks_alike_is_no_rival():
 
 @virtually
 async def test_one_apply_hands_a_host_on_and_strangers_do_not_learn_to_whom():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await apply(made.workloads, SITE)
         await apply(made.workloads, write("next", "shop", ingress=["a.example.com"]), write("site"))
         be(BOUND)
@@ -83,7 +83,7 @@ async def test_one_apply_hands_a_host_on_and_strangers_do_not_learn_to_whom():
 
 @virtually
 async def test_a_deletion_from_a_full_store_ends_the_claims():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await apply(made.workloads, SITE)
         made.cluster.memory.full = True
         await made.workloads.DeleteWorkload(pb.DeleteWorkloadRequest(name="site"), CONTEXT)
@@ -92,7 +92,7 @@ async def test_a_deletion_from_a_full_store_ends_the_claims():
 
 @virtually
 async def test_the_ports_of_cloudless_are_not_published():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await made.cluster.put(keys.coordinator("c9"), CoordinatorRecord(id="c9", api_address="10.0.0.9:8080"))
         await made.cluster.replica.linearize(timeout_s=1)
         with pytest.raises(Conflict, match="the API port of coordinator c9") as refused:
@@ -102,7 +102,7 @@ async def test_the_ports_of_cloudless_are_not_published():
 
 @virtually
 async def test_one_apply_hands_port_80_to_the_proxy_and_back_but_no_workload_has_both():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await apply(made.workloads, write("site", port={"publish": 80}))
         with pytest.raises(
             Conflict, match="the proxy needs port 80/tcp to serve routes, but that port is published by"
@@ -114,7 +114,7 @@ async def test_one_apply_hands_port_80_to_the_proxy_and_back_but_no_workload_has
 
 @virtually
 async def test_a_host_port_is_held_while_it_may_be_rolled_back_to_and_is_claimed_again_by_undo(tmp_path):
-    async with secrets_fixtures.serving(tmp_path, "0.3") as api:
+    async with secrets_fixtures.serving(tmp_path, "0.15") as api:
         await apply(api.workloads, write("web", port={"hostPort": 5432}))
         await apply(api.workloads, write("web"))
         with pytest.raises(Conflict, match="it is already a host port of"):
@@ -128,7 +128,7 @@ async def test_a_host_port_is_held_while_it_may_be_rolled_back_to_and_is_claimed
 @virtually
 async def test_the_secret_of_a_login_has_to_exist_and_to_stay(tmp_path):
     guarded = write("web", ingress=[API | {"basicAuth": "db"}])
-    async with secrets_fixtures.serving(tmp_path, "0.3") as api:
+    async with secrets_fixtures.serving(tmp_path, "0.15") as api:
         with pytest.raises(InvalidSpec, match="basicAuth: secret db does not exist"):
             await apply(api.workloads, guarded)
         await api.set(b"ann:tiger")

@@ -119,13 +119,3 @@ async def test_agents_get_the_files_that_their_tasks_name_without_any_key(tmp_pa
         ref.config = False
         assert resolve_secret_request(api.cluster.replica, "n1", lambda *_: b"", ref).fault
         assert "" not in keys_in_use(api.service.view)
-
-
-@virtually
-async def test_files_wait_for_the_end_of_an_upgrade(tmp_path):
-    async with serving(tmp_path, "0.2") as api:
-        with pytest.raises(Conflict, match="configuration files require feature level"):
-            await api.set(b"1")
-        with pytest.raises(InvalidSpec) as refused:
-            await api.apply()
-        assert refused.value.problems[0].field == "spec.files[0].config"

@@ -33,7 +33,7 @@ def write(name="web", env=None):
 
 @virtually
 async def test_variables_are_stored_as_typed_and_shown_in_their_order():
-    async with serving("0.2") as made:
+    async with serving("0.15") as made:
         await made.workloads.ApplyWorkload(write(env=TYPED), CONTEXT)
         assert made.record.spec.env == TYPED
         shown = await made.workloads.GetWorkload(pb.GetWorkloadRequest(name="web", with_manifest=True), CONTEXT)
@@ -43,7 +43,7 @@ async def test_variables_are_stored_as_typed_and_shown_in_their_order():
 
 @virtually
 async def test_a_name_that_dns_cannot_find_is_refused_unless_there_is_such_a_workload():
-    async with serving("0.2") as made:
+    async with serving("0.15") as made:
         with pytest.raises(InvalidSpec, match="must have a letter or digit on both sides"):
             await made.workloads.ApplyWorkload(write("a..b"), CONTEXT)
         await made.cluster.put(keys.workload("default", "a..b"), build_workload("a..b"))

@@ -20,7 +20,7 @@ def write(**orders):
 
 @virtually
 async def test_apply_warns_about_a_missing_dependency_and_rejects_a_cycle():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         (result,) = (await made.workloads.ApplyWorkload(write(web="db"), CONTEXT)).results
         assert list(result.warnings) == [
             "spec.after: workload db does not exist yet; new tasks will wait until that workload is ready"
@@ -33,7 +33,7 @@ async def test_apply_warns_about_a_missing_dependency_and_rejects_a_cycle():
 
 @virtually
 async def test_plan_reports_unmet_dependencies():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         manifest = write(web="db").manifest
         (planned,) = (await made.workloads.PlanWorkload(pb.PlanWorkloadRequest(manifest=manifest), CONTEXT)).workloads
         assert list(planned.waiting) == [
@@ -46,7 +46,7 @@ async def test_plan_reports_unmet_dependencies():
 )
 @virtually
 async def test_plan_reports_whether_the_tasks_would_be_replaced(replacement, changes_template):
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await made.workloads.ApplyWorkload(write(web="db"), CONTEXT)
         request = pb.PlanWorkloadRequest(manifest=write(web="db").manifest.replace("[a]", replacement))
         (planned,) = (await made.workloads.PlanWorkload(request, CONTEXT)).workloads

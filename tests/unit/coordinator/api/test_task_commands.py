@@ -20,12 +20,12 @@ from tests.unit.coordinator.api.rollouts_fixtures import serving
 from tests.unit.coordinator.leading import report
 
 
-async def begin(made, *, level="0.2", agent="0.2.0", **spec):
+async def begin(made, **spec):
     """Return the one task of a workload once it has been reported to run its second attempt."""
     cluster = made.cluster
-    await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    await cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     for node_id in ("n1", "n2"):
-        await cluster.put(keys.node_info(node_id), replace(build_node(node_id), version=agent))
+        await cluster.put(keys.node_info(node_id), build_node(node_id))
     await made.apply("v1", **spec)
     await eventually(lambda: len(cluster.wanted()) == 1)
     ((task_id, node_id),) = cluster.wanted().items()

@@ -95,16 +95,16 @@ async def test_only_a_removed_file_is_announced_as_a_deletion(tmp_path, html, mo
         inventory = Inventory(folder_digests={"site": ((await made.push(html)).digest,)})
         client = Mock(wraps=made.client)
         client.call = lambda rpc, request: rpc.response() if rpc is WHO_AM_I else made.client.call(rpc, request)
-        deployment = Mock(client=client, namespace="default", inventory=inventory, volumes={"site"})
-        deployment.deployed.services = {}
-        deployment.conversion.manifests = {"web": {"spec": {"volumes": [{"claim": "site"}]}}}
-        deployment.conversion.prerequisites.folders = {"site": Folder(name="site", path=str(html))}
+        cluster, conversion = Mock(namespace="default", inventory=inventory, volumes={"site"}), Mock()
+        cluster.deployed.services = {}
+        conversion.manifests = {"web": {"spec": {"volumes": [{"claim": "site"}]}}}
+        conversion.prerequisites.folders = {"site": Folder(name="site", path=str(html))}
         (html / "secret").chmod(0)
         (html / "old.html").unlink()
 
         def predict():
             with unprivileged_thread():
-                return [deletion.paths for deletion in predict_folder_deletions(deployment)]
+                return [deletion.paths for deletion in predict_folder_deletions(client, cluster, conversion)]
 
         assert await asyncio.to_thread(predict) == [["old.html"]]
 

@@ -53,7 +53,7 @@ def writers_in(warnings):
 )
 @virtually
 async def test_a_change_warns_about_each_additional_writer(existing, documents, writers):
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         for document in existing:
             await apply(made, document)
         assert writers_in(await apply(made, *documents)) == writers
@@ -61,7 +61,7 @@ async def test_a_change_warns_about_each_additional_writer(existing, documents, 
 
 @virtually
 async def test_the_warning_about_scaling_is_available_before_the_write():
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await apply(made, write("pg"))
         preview = await made.workloads.GetWorkload(pb.GetWorkloadRequest(name="pg", planned_replicas=2), CONTEXT)
         assert (writers_in(preview.warnings), preview.workload.record.spec.replicas) == (["2 replicas of pg"], 1)
@@ -76,7 +76,7 @@ async def test_the_warning_about_scaling_is_available_before_the_write():
 )
 @virtually
 async def test_a_dropped_volume_has_the_name_that_volume_list_shows(mount, names):
-    async with serving("0.3") as made:
+    async with serving("0.15") as made:
         await apply(made, write("db", volumes=[DATA | {"name": "pg-10b4ab"} | mount]))
         for name in (*names.split(", "), "other.data.1"):
             await made.cluster.put(keys.volume("default", name), VolumeRecord(namespace="default", name=name, id="v"))
@@ -98,7 +98,7 @@ async def test_a_dropped_volume_has_the_name_that_volume_list_shows(mount, names
 async def test_scaling_a_single_replica_warns_that_the_new_replicas_do_not_have_its_data(
     volumes, name, database, warns
 ):
-    async with serving("0.4") as made:
+    async with serving("0.15") as made:
         await apply(made, write("db", volumes=volumes))
         record = VolumeRecord(namespace="default", name=name, id="v", node_id="n1", database=database)
         await made.cluster.put(keys.volume("default", name), record)

@@ -1,4 +1,4 @@
-"""How a manifest describes a container, what is refused by field, and what an older cluster or agent is spared."""
+"""How a manifest describes a container, and which values are rejected."""
 
 import pytest
 

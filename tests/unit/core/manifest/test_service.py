@@ -120,7 +120,7 @@ def test_ports_aliases_and_routes_have_to_fit_together(fields, said):
     assert said in problem
 
 
-def test_none_of_it_replaces_a_task_and_all_of_it_waits_for_the_feature_level():
+def test_none_of_it_replaces_a_task():
     after = valid(ports=[WEB["ports"][0] | {"port": 1, "publish": 2}], aliases=["www"], ingress=["a.test"])
     assert same_task_template(valid(), after)
     assert diff_fields(valid(), after) == ("aliases", "ingress", "ports[].port", "ports[].publish")

@@ -59,7 +59,7 @@ class RunStage(Stage):
         return explain_workload(self.view, *REF, self.now_ms)
 
     def set_paused(self, paused: bool) -> None:
-        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.9", automation_paused=paused))
+        self.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15", automation_paused=paused))
 
     def advance(self, seconds: float = 0, *, agents: bool = True) -> None:
         self.pass_s(seconds)

@@ -119,7 +119,7 @@ def test_a_group_moves_as_one_and_only_where_all_can_run(name):
     assert [one.record.name for one in find_colocated_volumes(machine, "default", name)] == ["a", "b", "worker.data.0"]
     for node_id in ("n0", "n1"):
         project.hold(node_id, capabilities=(*machine.nodes[node_id].info.capabilities, MOVE_VOLUMES))
-    project.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
+    project.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     with pytest.raises(Conflict, match="replica 0 of workload app"):
         plan_volume_move(machine, "default", name, "n1", "order", project.now_ms, {})
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import ClusterRecord, NodeCondition, PrefetchStatus, Rollout, RolloutStrategy, TaskState
 from cloudless.core.model.node_condition import DISK_PRESSURE, DiskDiagnosis
-from cloudless.core.tasks.node_features import START, field_feature_of
+from cloudless.core.tasks.node_features import START
 from tests.unit.core.orchestration.condition_evictions_fixtures import ConditionStage
 from tests.unit.core.orchestration.pressure_fixtures import (
     PER_NODE,
@@ -132,7 +132,6 @@ def test_a_blue_green_update_names_the_command_that_frees_the_disk():
 def test_a_task_stops_only_if_the_node_has_the_new_image(status, stops):
     stage, old = start_full()
     stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.14"))
-    update_info(stage, "n0", capabilities=(field_feature_of(feature_gates.IMAGE_PREFETCH),))
     stage.cluster.update_workload(image="web:2")
     stage.go_on()
     request = stage.cluster.machine.tasks[old.id].desired.prefetch

@@ -217,7 +217,7 @@ def test_the_list_has_it_and_nothing_of_it_is_deleted():
     assert (listed.state, listed.node_id, listed.drive) == ("IN_USE", task.desired.node_id, "/nas/db")
     with pytest.raises(Conflict, match="network drive"):
         delete(stage.cluster.machine, "default", "web.data.0", 1)
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.3"))
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     with pytest.raises(Conflict, match="its task can already run on any node"):
         plan_volume_move(stage.cluster.machine, "default", "web.data.0", "n1", "o", stage.now_ms, {})
     stage.cluster.report(task.id, TaskState.FAILED)

@@ -79,7 +79,7 @@ def test_a_rollout_prefers_nodes_without_memory_pressure():
 def start_compose_service(**spec):
     """Return a stage with one Compose service on a node under memory pressure, and the ID of that node."""
     stage = ConditionStage.start(**spec)
-    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.5"))
+    stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     stage.cluster.put(keys.workload(*REF), replace(stage.record, labels={PROJECT_LABEL: "default"}))
     (node_id,) = list_nodes(stage)
     stage.report(node_id, MEMORY_PRESSURE)
@@ -166,7 +166,7 @@ def test_recreate_stops_no_per_node_task_while_one_task_cannot_be_replaced():
     assert stage.versions() == {"v1": 2}
 
 
-def test_the_full_disk_of_an_older_agent_is_named_too():
+def test_the_full_disk_of_a_node_without_a_condition_is_named_too():
     stage = ConditionStage.start(1, **RECREATE)
     update_info(stage, "n0", unable={"start-tasks": "the disk is almost full"})
     stage.change("v2")

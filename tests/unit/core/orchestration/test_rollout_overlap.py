@@ -4,9 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core import keys
 from cloudless.core.model import Port, Rollout, TaskState, Volume
-from cloudless.core.tasks.node_features import field_feature_of
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
 from tests.unit.core.orchestration.claims_fixtures import claim
 from tests.unit.core.orchestration.placement_groups_fixtures import Groups
@@ -16,13 +14,9 @@ OVERLAP = Rollout(overlap_volumes=True)
 HOST_PATH = Volume(name="uploads", mount_path="/uploads", host_path="/srv/uploads")
 
 
-def start_update(volume=DATA, rollout=OVERLAP, is_agent_new=True, **spec):
+def start_update(volume=DATA, rollout=OVERLAP, **spec):
     """Return a project whose workload has just been updated, and one of its old tasks."""
     project = Groups()
-    for node_id, node in list(project.cluster.machine.nodes.items()):
-        others = set(node.info.capabilities) - {field_feature_of("0.7")}
-        capabilities = tuple(sorted(others | ({field_feature_of("0.7")} if is_agent_new else set())))
-        project.cluster.put(keys.node_info(node_id), replace(node.info, capabilities=capabilities))
     project.add("web", volume, group="", rollout=rollout, **spec)
     project.go_on()
     old = project.active()[0]
@@ -58,10 +52,8 @@ def test_the_old_task_stops_first_if_the_agent_finds_a_database():
     assert project.task_ids() == {new.id}
 
 
-@pytest.mark.parametrize(
-    "options", [{"rollout": Rollout()}, {"is_agent_new": False}, {"ports": (Port(name="http", host_port=8000),)}]
-)
-def test_the_old_task_stops_first_without_the_field_a_new_agent_or_a_free_port(options):
+@pytest.mark.parametrize("options", [{"rollout": Rollout()}, {"ports": (Port(name="http", host_port=8000),)}])
+def test_the_old_task_stops_first_without_the_field_or_a_free_port(options):
     project, old = start_update(**options)
     assert not project.active()
     project.go_on()

@@ -176,14 +176,13 @@ def test_a_volume_of_the_old_image_prevents_an_overlap():
     assert not project.begin("web:1", command=("run", "v2")).active()
 
 
-@pytest.mark.parametrize(("level", "stored"), [("0.11", ""), ("0.12", "stops-first")])
-def test_a_stop_first_notice_has_a_code_that_is_stored_only_after_the_upgrade(level, stored):
+def test_a_stop_first_notice_has_a_code():
     site = Site(requests=MOST_OF_A_NODE)
-    site.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level=level))
+    site.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
     (task_id,) = site.cluster.machine.tasks
     site.change("v2")
     site.plan()
-    assert site.cluster.machine.tasks[task_id].desired.reason_code == stored
+    assert site.cluster.machine.tasks[task_id].desired.reason_code == "stops-first"
     explanation = explain_workload(site.cluster.machine, *REF, site.now_ms)
     assert "stops-first" in map(explanation.reason_codes.get, explanation.lines)
 
