@@ -48,7 +48,7 @@ from cloudless.coordinator.workers.planner_thread import MakePlan, check_task_li
 from cloudless.core import keys
 from cloudless.core.artifacts.replica_placement import describe_unavailable_artifacts
 from cloudless.core.compose.console_edits import record_edits
-from cloudless.core.compose.hand_back.record import require_not_handed_back
+from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import (

@@ -27,7 +27,7 @@ def list_converted_variables(stored: WorkloadRecord, submitted: WorkloadSpec) ->
     ]
 
 
-def env_order(env: Mapping[str, str], level: str = "") -> tuple[str, ...]:
+def env_order(env: Mapping[str, str]) -> tuple[str, ...]:
     """Return the order in which a manifest lists its environment variables, or () if the order is alphabetical."""
     names = tuple(env)
     return names if names != tuple(sorted(names)) else ()

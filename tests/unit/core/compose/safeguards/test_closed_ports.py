@@ -7,8 +7,8 @@ import pytest
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
-from cloudless.core.compose.safeguards.older_defaults import find_closed_service_ports
 from cloudless.core.compose.safeguards.risk import RiskKind
+from cloudless.core.compose.safeguards.table import list_risks
 from tests.unit.core.compose.plan.states import desire, observe
 
 EXPOSED = {"web": {"expose": [80]}}
@@ -28,7 +28,7 @@ def find(tmp_path):
             claims={},
         )
         facts = SafeguardFacts(front_end=FrontEnd.CHECKOUT, volumes=inputs, services=list(after))
-        return [str(risk) for risk in find_closed_service_ports(facts) if risk.kind is RiskKind.CLOSED_PORT]
+        return [str(risk) for risk in list_risks(facts) if risk.kind is RiskKind.CLOSED_PORT]
 
     return list_closed
 
