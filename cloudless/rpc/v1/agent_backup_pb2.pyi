@@ -245,9 +245,7 @@ class BackUpVolumesRequest(_message.Message):
     method: _builtins.str
     """The policy's method. If empty, the agent selects the method. Since 0.12."""
     stream_dump: _builtins.bool
-    """Upload the output of `dump_command` without staging it. Releases before 0.12 cannot read such a snapshot. Presets
-    are always streamed.
-    """
+    """Always true. A 0.14 agent stages the output of `dump_command` on its disk unless this is set."""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackUpVolumesRequest.Source]: ...
     @_builtins.property

@@ -140,9 +140,9 @@ class ProtectProjectResponse(_message.Message):
     hourly: _builtins.bool
     """The project has no backup settings yet, and `backup_schedules` assumes `BackupPolicy.hourly`."""
     supports_wal: _builtins.bool
-    """The cluster's feature level allows `ProtectProjectRequest.wal_window_s`."""
+    """Always true: the cluster supports `ProtectProjectRequest.wal_window_s`."""
     supports_steps: _builtins.bool
-    """The cluster's feature level allows `ProtectProjectRequest.has_more_steps`."""
+    """Always true: the cluster supports `ProtectProjectRequest.has_more_steps`."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property

@@ -690,9 +690,7 @@ class MoveVolumeRequest(_message.Message):
     name: _builtins.str
     node_id: _builtins.str
     dry_run_node_id: _builtins.str
-    """Set this instead of `node_id` to validate the move without starting it. Coordinators before 0.12 reject the request
-    because `node_id` is empty, whereas they would ignore a flag and move the volume.
-    """
+    """Set this instead of `node_id` to validate the move without starting it."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -758,7 +756,7 @@ class ImportVolumeRequest(_message.Message):
     SHA256_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
-    """The name of a claim. From feature level 0.4, WORKLOAD.VOLUME.SLOT is also accepted."""
+    """The name of a claim, or WORKLOAD.VOLUME.SLOT."""
     node_id: _builtins.str
     """The destination node. If empty, the node with the namespace's other claims is used, or else the node with Docker
     that has the most free space.

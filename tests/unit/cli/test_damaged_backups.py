@@ -19,6 +19,6 @@ def test_damaged_snapshots_are_deleted_only_after_confirmation(coordinator, run)
     ]
 
 
-def test_a_coordinator_that_ignores_the_number_of_parts_causes_a_warning(coordinator, run):
-    assert "too old" in run("backup target add t /backups --check-parts 4").stderr
+def test_the_number_of_parts_is_sent(coordinator, run):
+    assert run("backup target add t /backups --check-parts 4").exit_code == 0
     assert sent(coordinator, rpc.SET_BACKUP_TARGET)[0].check_parts == 4

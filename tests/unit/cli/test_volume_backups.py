@@ -20,6 +20,11 @@ from tests.unit.cli.volume_backups_fixtures import run as run
 from tests.unit.cli.volume_backups_fixtures import terminal as terminal
 
 
+def list_requests(coordinator):
+    """Omit the request for the status that precedes the first change."""
+    return [request for request in coordinator.requests if not isinstance(request, rpc.GET_STATUS.request)]
+
+
 def test_a_target_gets_its_credentials_from_the_environment(coordinator, run, tmp_path):
     answer(coordinator, rpc.SET_BACKUP_TARGET, recovery_key_pending=True)
     answer(coordinator, rpc.REVEAL_RECOVERY_KEY, recovery_key="KEY")
@@ -77,7 +82,7 @@ def test_a_question_without_a_terminal_stops_the_command(coordinator, run, line)
     answer(coordinator, rpc.UNDO_VOLUME_RESTORE, volumes=[restoring("UNDOING")])
     result = run(f"backup {line}", "y\n")
     assert (result.exit_code, "--yes" in result.stderr) == (5, True)
-    assert all(request.dry_run for request in coordinator.requests)
+    assert all(request.dry_run for request in list_requests(coordinator))
 
 
 def test_enable_sends_only_the_given_settings_and_lists_uncovered_data(coordinator, run):
@@ -178,7 +183,9 @@ def test_restore_uses_exactly_the_confirmed_backup(coordinator, run):
     answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o")
     assert run("backup restore data", "n\n").exit_code == 130
     assert run("backup restore data --at 1h --no-wait", "y\n").exit_code == 0
-    assert [(request.id, request.at_ms) for request in coordinator.requests if not request.dry_run] == [("abc", 0)]
+    assert [(request.id, request.at_ms) for request in list_requests(coordinator) if not request.dry_run] == [
+        ("abc", 0)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -208,14 +215,14 @@ def test_a_dry_run_only_shows_the_plan(coordinator, run, flags, unchanged, text)
     document = json.loads(run(f"{command} -o json").stdout)
     assert (document["dryRun"], document["unchanged"], document["volumes"][0]["name"]) == (True, unchanged, "data")
     assert run(f"{command} -o name").stdout.endswith("/data\n")
-    assert [request.dry_run for request in coordinator.requests] == [True] * 3
+    assert [request.dry_run for request in list_requests(coordinator)] == [True] * 3
 
 
 @pytest.mark.usefixtures("terminal")
 def test_an_undo_is_confirmed_and_reports_its_outcome(coordinator, run):
     answer(coordinator, rpc.UNDO_VOLUME_RESTORE, volumes=[restoring("UNDOING")], order="o")
     assert run("backup restore data --undo", "n\n").exit_code == 130
-    assert [request.dry_run for request in coordinator.requests] == [True]
+    assert [request.dry_run for request in list_requests(coordinator)] == [True]
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("UNDONE")])
     assert "now uses its data from before" in run("backup restore data --undo --wait", "y\n").stdout
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED", message="offline")])

@@ -29,6 +29,7 @@ def test_a_failover_is_unconfirmed_by_default(cluster, coordinator):
 def test_a_volume_can_be_selected_by_its_path(cluster, coordinator, name, namespace):
     volume = {"namespace": "wiki", "name": "dir-db-ac4780"}
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[volume])
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS)
     answer(coordinator, rpc.GET_VOLUME, volume=volume)
     assert cluster.volumes.get(name, namespace=namespace).path == "./db"
     assert (coordinator.requests[-1].namespace, coordinator.requests[-1].name) == ("wiki", "dir-db-ac4780")
