@@ -9,21 +9,9 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 
-from cloudless.core.keys import Kind
-from cloudless.core.secrets import find_secret
-from cloudless.core.state import View
 from cloudless.errors import Conflict
 
 HAND_BACK_CONFIG = "compose.handed-back"
-_CHOICE_HINT = (
-    "to use the data of Docker Compose and keep the cluster's data as a copy, run `cloudless compose up --take-over` "
-    "where Docker Compose runs; to use the cluster's older data, run `cloudless compose up --no-take-over`"
-)
-_INTERRUPTED_HINT = (
-    "to continue with the cluster's data, run `cloudless compose up --no-take-over`; to copy the data of Docker "
-    "Compose again and keep the cluster's data as a copy, run `cloudless compose down` and then `cloudless compose up "
-    "--take-over`"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,28 +77,3 @@ def decode_hand_back(namespace: str, value: bytes) -> HandBackRecord:
             f"config {HAND_BACK_CONFIG} in namespace {namespace} is not a valid record of a hand-back",
             hint=f"to use the cluster's data, run `cloudless config delete {HAND_BACK_CONFIG} -n {namespace}`",
         ) from error
-
-
-def build_handed_back_error(namespace: str, record: HandBackRecord) -> Conflict:
-    if record.is_imported:
-        return Conflict(
-            f"the takeover of project {namespace} from {record.location} is unfinished, so either side may have newer "
-            "data; choose which data to use",
-            hint=_INTERRUPTED_HINT,
-        )
-    if not record.is_complete:
-        return Conflict(
-            f"the hand-back of project {namespace} to {record.location} is unfinished, so its data is incomplete there",
-            hint="to finish it, run `cloudless compose down --hand-back` there; to use the cluster's data instead, "
-            "run `cloudless compose up --no-take-over`",
-        )
-    problem = f"project {namespace} was handed back to Docker Compose in {record.location}"
-    return Conflict(f"{problem}, so the cluster's data may be outdated; choose which data to use", hint=_CHOICE_HINT)
-
-
-def require_not_handed_back(view: View, namespace: str, *, allows_takeover: bool = False) -> None:
-    if (stored := find_secret(view, namespace, HAND_BACK_CONFIG, Kind.CONFIG)) is None:
-        return
-    record = decode_hand_back(namespace, stored.newest.sealed)
-    if not (allows_takeover and record.is_imported):
-        raise build_handed_back_error(namespace, record)
