@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
-from cloudless.core.compose.convert.network_features.route_options import SERVICE_ROUTE_OPTIONS
 from cloudless.core.compose.edited_settings import WorkloadEdit
 from cloudless.core.compose.page_sources import restore_page_sources
 from cloudless.core.compose.resolve.dotenv import remove_variable, set_variable
@@ -23,6 +22,7 @@ from cloudless.core.compose.self_contained.inputs_and_outputs import (
     SubmittedProject,
 )
 from cloudless.core.manifest import parse_manifest
+from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS
 from cloudless.core.model import WorkloadSpec
 from cloudless.core.network.external_access.route_edits import RouteEdit, build_missing_port, edit_ingress
 from cloudless.core.redaction import REDACTED
@@ -149,7 +149,11 @@ class _ServiceEditor:
 
     def _list_generated_routes(self) -> list[Any]:
         """Omit the options that the service sets for all of its routes, so that they continue to apply."""
-        inherited = [key for key in SERVICE_ROUTE_OPTIONS if self._read("x-cloudless", key) is not None]
+        inherited = [
+            option.name
+            for option in SERVICE_ROUTE_OPTIONS
+            if any(self._read("x-cloudless", key) is not None for key in option.spellings)
+        ]
         annotations = self._manifest["metadata"]["annotations"]
         return [
             route if isinstance(route, str) else {key: value for key, value in route.items() if key not in inherited}

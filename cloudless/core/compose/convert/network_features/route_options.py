@@ -15,15 +15,14 @@ from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts, P
 from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 from cloudless.core.compose.convert.secrets_and_configs import register_content
 from cloudless.core.compose.project import Project
-from cloudless.core.manifest.declarations import network
-from cloudless.core.manifest.declarations.network import RouteOption
+from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS, RouteOption
 from cloudless.core.manifest.fields.declaration import Record
 from cloudless.core.manifest.fields.reader import read_record
 from cloudless.core.model import Route
 from cloudless.core.network.error_pages import decode_page, derive_config_name
 from cloudless.core.text.field_reader import Fields, FieldViolations
 
-SERVICE_ROUTE_OPTIONS = tuple(option.name for option in network.SERVICE_ROUTE_OPTIONS)
+_OPTION_NAMES = tuple(option.name for option in SERVICE_ROUTE_OPTIONS)
 
 
 def list_page_paths(project: Project) -> Iterator[str]:
@@ -40,7 +39,7 @@ def list_page_paths(project: Project) -> Iterator[str]:
 
 def omit_route_options(extension: ComposeSetting) -> ComposeSetting:
     """Return the part of `x-cloudless` that consists of manifest fields."""
-    fields = {key: value for key, value in (extension.value or {}).items() if key not in SERVICE_ROUTE_OPTIONS}
+    fields = {key: value for key, value in (extension.value or {}).items() if key not in _OPTION_NAMES}
     return extension.with_value(fields)
 
 
@@ -51,7 +50,7 @@ def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequi
     for entry in extension["ingress"] if routes else ():
         if isinstance(entry.value, Mapping) and "errorPage" in entry.value:
             routes[int(entry.key)]["errorPage"] = _convert_page(draft, entry["errorPage"], facts, prerequisites)
-    for option in network.SERVICE_ROUTE_OPTIONS:
+    for option in SERVICE_ROUTE_OPTIONS:
         setting = extension[option.name]
         targets = [route for route in routes if _accepts(route, option)]
         if not targets:
@@ -61,7 +60,7 @@ def convert_route_options(draft: ManifestDraft, facts: DeploymentFacts, prerequi
         value = _convert_page(draft, setting, facts, prerequisites) if is_page else _validate_default(setting, option)
         for route in targets if value is not None else ():
             route.setdefault(option.name, value)
-    if any(key in route for route in routes if isinstance(route, dict) for key in SERVICE_ROUTE_OPTIONS):
+    if any(key in route for route in routes if isinstance(route, dict) for key in _OPTION_NAMES):
         draft.spec["ingress"] = routes
 
 
