@@ -1,8 +1,8 @@
 """Configure each task to resolve service names through the node's name server.
 
 If that is not possible, the task starts with the host's resolver. A service that started before the name server was
-available is restarted once it is. Workloads that use the defaults from before version 0.3 always use the host's
-resolver, because a name such as `db` may refer to a machine and must keep that meaning.
+available is restarted once it is. A stored workload with `has_open_ports` always uses the host's resolver, because a
+name such as `db` may refer to a machine and must keep that meaning.
 """
 
 from __future__ import annotations

@@ -22,16 +22,25 @@ def diff_defaults(spec: WorkloadSpec, before: str, after: str) -> tuple[tuple[st
     return (*ports, ("names (resolved by)", "the host", "the cluster"))
 
 
+def diff_network_defaults(before: WorkloadRecord, after: WorkloadRecord) -> tuple[tuple[str, str, str], ...]:
+    """Return how an update changes port access and DNS resolution, which appear in no field of the manifest.
+
+    Each change is a tuple (setting, before, after).
+    """
+    if not before.has_open_ports or after.has_open_ports:
+        return ()
+    ports = (("ports (open to)", "anybody", "the cluster"),) if _list_private_ports(after.spec) else ()
+    return (*ports, ("names (resolved by)", "the host", "the cluster"))
+
+
 def list_interruption_warnings(before: WorkloadRecord | None, after: WorkloadRecord) -> Iterator[str]:
     """Yield a warning for each port or route that the update makes unreachable, temporarily or permanently."""
     if before is None:
         return
-    if diff_defaults(after.spec, before.defaults_level, after.defaults_level) and (
-        private_ports := _list_private_ports(after.spec)
-    ):
+    if diff_network_defaults(before, after) and (closed_ports := _list_unreachable_ports(after.spec)):
         yield (
             "spec.ports: the new defaults make these ports unreachable from outside the cluster: "
-            f"{', '.join(private_ports)}; to allow external access, publish them or set `spec.ingress`"
+            f"{', '.join(closed_ports)}; to allow external access, publish them or set `spec.ingress`"
         )
     matched = match_ports(after.spec.ports, before.spec.ports) | match_route_ports(after.spec, before.spec)
     previous = dict(_list_entry_points(before.spec))
@@ -46,6 +55,12 @@ def list_interruption_warnings(before: WorkloadRecord | None, after: WorkloadRec
 
 def _list_private_ports(spec: WorkloadSpec) -> list[str]:
     return [port.name for port in spec.ports if not port.host_port]
+
+
+def _list_unreachable_ports(spec: WorkloadSpec) -> list[str]:
+    published = {port.name for port in spec.service.ports if port.published}
+    routed = {route.port for route in spec.service.routes}
+    return [name for name in _list_private_ports(spec) if name not in published | routed]
 
 
 def _list_entry_points(spec: WorkloadSpec) -> Iterator[tuple[tuple[str, object], str]]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from cloudless.core import feature_gates
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
 from cloudless.core.network.external_access.closed_ports import list_closed_published_ports
@@ -25,7 +24,6 @@ from cloudless.core.network.external_access.route_checks import (
 )
 from cloudless.core.network.external_access.workload_addresses import list_published, number_of
 from cloudless.core.tasks.discovered_ports import discovers_ports
-from cloudless.core.versions import has_reached
 
 
 def list_faults(
@@ -125,7 +123,7 @@ def _list_access_warnings(record: WorkloadRecord) -> Iterator[str]:
         path = f"spec.ingress[{index}].{name_restriction(route)}"
         if route.basic_auth and (route.allow_http or route.tls is RouteTls.NONE):
             yield f"{path}: passwords are sent unencrypted over plain HTTP"
-        if route.port and not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK):
+        if route.port and record.has_open_ports:
             yield (
                 f"{path}: port {route.port} is also reachable without authentication; deploy the workload again "
                 "to make the port private"

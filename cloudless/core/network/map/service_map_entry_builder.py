@@ -12,7 +12,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip, parse_host
 from cloudless.core.cluster.seeds.common_ports import port_of
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
@@ -54,7 +54,6 @@ from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
 from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
-from cloudless.core.versions import has_reached
 from cloudless.core.volumes.standby_state import find_switch
 from cloudless.core.volumes.writers import list_mounting_tasks
 
@@ -245,7 +244,7 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
             aliases=record.spec.service.aliases,
             ports=map_ports(record.spec),
             routes=record.spec.service.routes,
-            open_ports=not has_reached(record.defaults_level, feature_gates.SERVICE_NETWORK),
+            open_ports=record.has_open_ports,
             discovers_ports=discovers_ports(record.spec),
             networks=record.spec.service.networks,
             shared_networks=record.spec.service.shared_networks,

@@ -1,5 +1,7 @@
 """NetworkService, and what apply and plan say of how a workload is reached."""
 
+from dataclasses import replace
+
 import pytest
 
 from cloudless.coordinator.api.network.ingress import IngressHandlers
@@ -35,6 +37,13 @@ async def add_ready_task(made, task_id, node_id):
     )
     await made.cluster.put(keys.task_desired(task_id), desired)
     await made.cluster.put(keys.task_observed(task_id), seen)
+    await made.cluster.replica.linearize(timeout_s=1)
+
+
+async def store_workload_with_open_ports(made):
+    await apply(made.workloads, write("web"))
+    record = made.cluster.replica.machine.workloads["default", "web"].record
+    await made.cluster.put(keys.workload("default", "web"), replace(record, defaults_level="0.2"))
     await made.cluster.replica.linearize(timeout_s=1)
 
 
@@ -118,16 +127,21 @@ async def test_apply_reports_missing_prerequisites_only_for_requested_features()
 
 
 @virtually
-async def test_plan_and_apply_say_that_new_defaults_close_ports():
-    async with serving("0.2") as made:
-        await apply(made.workloads, write("web"))
-        await made.level("0.14")
+async def test_a_stored_workloads_open_port_that_gets_published_or_routed_causes_no_warning():
+    for manifest in (write("web", port={"publish": 8000}), write("web", ingress=["app.localhost"])):
+        async with serving("0.14") as made:
+            await store_workload_with_open_ports(made)
+            assert "unreachable" not in str((await apply(made.workloads, manifest)).warnings)
+
+
+@virtually
+async def test_plan_and_apply_say_that_the_open_ports_of_a_stored_workload_close():
+    async with serving("0.14") as made:
+        await store_workload_with_open_ports(made)
         (planned,) = (await made.workloads.PlanWorkload(PlanWorkloadRequest(manifest=write("web")), CONTEXT)).workloads
-        assert (planned.kept_defaults[0].before, planned.kept_defaults[0].after) == ("anybody", "the cluster")
-        assert (
-            "unreachable from outside the cluster: http"
-            in (await apply(made.workloads, write("web"), new_defaults=True)).warnings[0]
-        )
+        changes = {field.path: (field.before, field.after) for field in planned.fields}
+        assert changes["ports (open to)"] == ("anybody", "the cluster")
+        assert "unreachable from outside the cluster: http" in (await apply(made.workloads, write("web"))).warnings[0]
 
 
 @virtually
