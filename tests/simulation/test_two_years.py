@@ -64,7 +64,6 @@ class Team:
             keys.node_info("n1"),
             build_node("n1", Resources(cpu_millicores=64_000, memory_mb=256_000), agent_id="disk-n1"),
         )
-        await self.rig.upgrade("0.14")
         await self.rig.add_target()
         await self.rig.call("EnableVolumeBackups")
         for project in PROJECTS:

@@ -145,19 +145,12 @@ class ServiceNetwork(TaskHooks):
     def is_logging_requests(self) -> bool:
         return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_requests()
 
-    def is_logging_details(self) -> bool:
-        return self._parts.proxy_control is not None and self._parts.proxy_control.is_logging_details()
-
     async def wait_for_request_log(self) -> None:
         if self._parts.proxy_control is not None:
             await self._parts.proxy_control.wait_for_request_log()
 
     def explain_request_log_off(self) -> str:
         return self._parts.proxy_control.explain_request_log_off() if self._parts.proxy_control is not None else ""
-
-    def set_feature_level(self, level: str) -> None:
-        if self._parts.proxy_control is not None:
-            self._parts.proxy_control.set_feature_level(level)
 
     def announce_shutdown(self) -> bool:
         """Make the proxy's health endpoint fail. Return whether the node has a proxy that is listening."""

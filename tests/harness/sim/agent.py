@@ -37,10 +37,10 @@ from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import NodeCondition, NodeInfo, Port, Resources
 from cloudless.core.tasks.network_drives import MOUNT
 from cloudless.core.tasks.node_features import (
-    FIELD_FEATURES,
-    KEEP_VOLUMES,
+    CAPABILITIES_FOR_0_14_COORDINATORS,
     MOUNTS,
     MOVE_VOLUMES,
+    NEWEST_FIELDS,
     SECRETS,
 )
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -58,8 +58,7 @@ from tests.harness.sim.users import NETWORK_DRIVE
 from tests.harness.sim.volumes import SimVolumes
 
 ABILITIES = {
-    **dict.fromkeys(FIELD_FEATURES, ""),
-    KEEP_VOLUMES: "",
+    **dict.fromkeys((*CAPABILITIES_FOR_0_14_COORDINATORS, NEWEST_FIELDS), ""),
     MOVE_VOLUMES: "",
     MOUNTS: "",
     SECRETS: "",

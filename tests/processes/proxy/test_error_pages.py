@@ -48,7 +48,6 @@ async def running_node(tmp_path_factory, chosen_caddy):
     async with Node(tmp_path_factory.mktemp("node")) as node:
         node.network_settings = {"trusted_proxies": (BALANCER,)}
         node.web, node.failing = await node.start_task(), await node.start_task(handler=fail)
-        node.proxy.set_feature_level("0.14")
         yield node
 
 

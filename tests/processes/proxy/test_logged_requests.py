@@ -62,7 +62,7 @@ class Reader:
 
         proxy, self.log, self.batches = node.proxy, RequestLog(node.home.path), []
         self.sampler = RouteSampler(
-            self.log, proxy.list_routes, proxy.is_logging_requests, proxy.is_logging_details, proxy.get_task_addresses
+            self.log, proxy.list_routes, proxy.is_logging_requests, get_addresses=proxy.get_task_addresses
         )
         self.sampler.on_requests, self.sampler.find_position = self._store, find_position
 
@@ -93,7 +93,6 @@ def start_reader(node):
         return reader
 
     readers = []
-    node.proxy.set_feature_level("0.14")
     yield start
     for reader in readers:
         reader.log.close()
@@ -256,21 +255,12 @@ async def test_a_request_that_forward_authentication_rejects_has_no_task(node, s
     assert request.id == answer.headers["X-Request-Id"]
 
 
-async def test_details_start_at_their_feature_level_and_survive_a_restart_of_the_agent(node, start_reader):
+async def test_the_log_continues_across_a_restart_of_the_agent(node, start_reader):
     site = service("web", [await node.start_task()], APP)
-    node.proxy.set_feature_level("0.13")
     await serve(node, site)
     reader = await start_reader()
-    await node.send_raw("/early", "app.test")
-    await reader.sampler.poll()
-    assert reader.sample("app.test") == {REQUESTS: 1, ERRORS: 0}
-    node.proxy.set_feature_level("0.14")
-    await until(node.proxy.is_logging_details)
-    async with asyncio.timeout(DEADLINE_S):
-        while not reader.batches:  # the previous configuration also accepts connections for a moment
-            await node.send_raw("/before", "app.test")
-            await reader.sampler.poll()
-    assert {request.path for request in reader.requests} == {"/before"}
+    await node.send_raw("/before", "app.test")
+    await reader.find("/before")
     await asyncio.sleep(HANDOVER_S + 1)
     metadata = await read_metadata(node.home, DEADLINE_S)
     await node.stop_agent()

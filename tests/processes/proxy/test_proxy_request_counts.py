@@ -1,6 +1,5 @@
 """Count the requests of each route from the log of a real Caddy."""
 
-import json
 import os
 from contextlib import closing
 from dataclasses import replace
@@ -21,7 +20,6 @@ pytestmark = pytest.mark.integration
 
 
 async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
-    node.proxy.set_feature_level("0.11")
     port = await node.start_task()
     web = service("web", [port], route("app.test", allow_http=True), route("*.wild.test", allow_http=True))
     api = service("api", [], route("app.test", "/api", allow_http=True))
@@ -29,9 +27,7 @@ async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
     await node.apply(web, api, ready)
     await node.until_served("https://app.test/ready")
     with closing(RequestLog(node.home.path)) as log:
-        sampler = RouteSampler(
-            log, node.proxy.list_routes, node.proxy.is_logging_requests, node.proxy.is_logging_details
-        )
+        sampler = RouteSampler(log, node.proxy.list_routes, node.proxy.is_logging_requests)
         await sampler.poll()
         sampler.sample(is_whole_minute=False)
         # `send_raw` waits until the connection is closed, which happens after Caddy has logged the request.
@@ -44,7 +40,8 @@ async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
         await node.send_raw("/", "app.test", tls=True)
         await sampler.poll()
         values = sampler.sample(is_whole_minute=True)
-    assert {key: count for key, count in values.items() if key.owner != "shop/ready"} == {
+    counts = {key: count for key, count in values.items() if key.metric in (REQUESTS, ERRORS)}
+    assert {key: count for key, count in counts.items() if key.owner != "shop/ready"} == {
         ("shop/web", "app.test", REQUESTS): 3,
         ("shop/web", "app.test", ERRORS): 1,
         ("shop/web", "*.wild.test", REQUESTS): 2,
@@ -52,26 +49,20 @@ async def test_requests_and_errors_are_counted_by_route_across_a_reload(node):
         ("shop/api", "app.test/api", REQUESTS): 1,
         ("shop/api", "app.test/api", ERRORS): 1,
     }
-    lines = (node.home.path / REQUEST_LOG).read_text().splitlines()
-    assert {field for line in lines for field in json.loads(line)} == {"status", "route", "page"}
-    assert not any("private" in line for line in lines)
 
 
-async def serve(node, level="0.11"):
-    node.proxy.set_feature_level(level)
+async def serve(node):
     await node.apply(service("web", [await node.start_task()], route("app.test", allow_http=True)))
     await node.until_served()
 
 
-async def test_the_log_starts_at_its_feature_level_and_can_be_turned_off_without_closing_a_websocket(node):
-    await serve(node, "0.10")
-    assert not (node.home.path / REQUEST_LOG).exists()
+async def test_the_log_can_be_turned_off_without_closing_a_websocket(node):
+    await serve(node)
     async with aiohttp.ClientSession() as client, client.ws_connect(**node.aim("http://app.test/ws")) as socket:
-        node.proxy.set_feature_level("0.11")
         await until(node.proxy.is_logging_requests)
         metadata = await read_metadata(node.home, DEADLINE_S)
         await node.start_agent()
-        await serve(node, level="")
+        await serve(node)
         assert await read_metadata(node.home, DEADLINE_S) == metadata
         node.settings = replace(node.settings, proxy_request_log=False)
         await node.start_agent()
@@ -109,7 +100,7 @@ async def test_the_files_of_a_proxy_without_an_agent_stay_bounded(node, monkeypa
 
 
 async def test_a_former_proxy_deletes_its_log_when_a_route_turns_its_log_off(node):
-    await serve(node, "0.14")
+    await serve(node)
     log = node.home.path / REQUEST_LOG
     await node.apply(*node.map.services, chosen=False)
     await until(lambda: node.pid is None)
@@ -117,7 +108,7 @@ async def test_a_former_proxy_deletes_its_log_when_a_route_turns_its_log_off(nod
     await node.apply(service("web", [], route("app.test", request_log=RequestLogMode.OFF)), chosen=False)
     await until(lambda: not list(log.parent.glob("requests*")))
     assert node.proxy.get_unlogged_routes() == {("shop/web", "app.test")}
-    await serve(node, "0.14")
-    await until(node.proxy.is_logging_details)
+    await serve(node)
+    await until(node.proxy.is_logging_requests)
     await node.send_raw("/again", "app.test")
     assert "/again" in log.read_text()

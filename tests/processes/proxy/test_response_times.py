@@ -14,7 +14,6 @@ from cloudless.adapters.caddy.request_log import RequestLog
 from cloudless.agent.api.usage_history import AgentUsage
 from cloudless.agent.usage_history.route_sampler import RouteSampler
 from cloudless.coordinator.api.monitoring.usage_history.agent_queries import CollectedHistory, HistoryQuery
-from cloudless.core import feature_gates
 from cloudless.core.monitoring.usage_history.history import UsageHistory
 from cloudless.core.monitoring.usage_history.response_times import find_bucket
 from cloudless.core.monitoring.usage_history.route_traffic import sum_routes
@@ -49,7 +48,6 @@ async def start_proxy(stack, data_dir, streams_end):
 
     data_dir.mkdir()
     node = await stack.enter_async_context(Node(data_dir))
-    node.proxy.set_feature_level(feature_gates.REQUEST_LOG)
     await node.apply(service("web", [await node.start_task(handler=respond)], route("app.test", allow_http=True)))
     await node.until_served()
     log = stack.enter_context(closing(RequestLog(node.home.path)))

@@ -46,7 +46,6 @@ class Clock:
 
 
 async def serve(node, respond=None):
-    node.proxy.set_feature_level("0.12")
     node._answer = respond or node._answer
     await node.apply(service("web", [await node.start_task()], ROUTE))
     await node.until_served()

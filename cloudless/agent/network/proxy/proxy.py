@@ -178,9 +178,6 @@ class Proxy:
     def is_logging_requests(self) -> bool:
         return self._supervisor.is_logging_requests
 
-    def is_logging_details(self) -> bool:
-        return self._supervisor.is_logging_details
-
     async def wait_for_request_log(self) -> None:
         """Wait until the log is on or has failed. A restarted agent must first adopt Caddy. Set a timeout."""
         if self.explain_request_log_off():
@@ -188,13 +185,10 @@ class Proxy:
 
     def explain_request_log_off(self) -> str:
         """Return the reason and the fix if the proxy has routes but no log of their requests, or ""."""
-        if not self.list_routes() or self.is_logging_details():
+        if not self.list_routes() or self.is_logging_requests():
             return ""
         state = "it has not loaded its configuration" if any(self._supervisor.ports) else "it is not running"
         return self._request_log.explain_off() or f"{state}; run `cloudless doctor`"
-
-    def set_feature_level(self, level: str) -> None:
-        self._request_log.feature_level = level
 
     def announce_shutdown(self) -> bool:
         """Make the health endpoint fail, because the host is shutting down. Return whether the proxy is listening."""

@@ -10,7 +10,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
-from cloudless.core import feature_gates, keys
+from cloudless.core import keys
 from cloudless.core.model import DnsZone, DnsZoneSettings
 from cloudless.core.network.public_dns import zone_catalog
 from cloudless.core.network.public_dns.node_addresses import collect_addresses, list_healthy
@@ -33,7 +33,7 @@ class DnsZoneHandlers:
     async def SetDnsZone(self, request: pb.SetDnsZoneRequest, context: Any) -> pb.DnsZoneResponse:
         name = zone_catalog.parse_name("name", request.name)
         settings = zone_catalog.complete_settings(name, from_message(request.settings, DnsZoneSettings), request.secret)
-        require_encryption(self._access.view, "DNS zones", feature_gates.DNS_ZONES)
+        require_encryption(self._access.view, "DNS zones")
         register_secret(request.secret)
         try:
             await update_zone(DnsZone(name=name, settings=settings), request.secret, {})
