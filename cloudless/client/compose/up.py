@@ -17,6 +17,7 @@ import copy
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
 from cloudless.client.compose.deployed_project import list_image_volume_copies, list_volumes, read_deployed_project
@@ -127,22 +128,23 @@ def deploy_project(invocation: Invocation, prepared: PreparedProject, options: U
 
 def _review(invocation: Invocation, prepared: PreparedProject, options: UpOptions) -> _Review:
     """Run the checks and ask the questions. `core.compose.safeguards.table` orders the requirements and the risks."""
+    client = invocation.client
     report_conversion_notes(prepared.conversion, is_handed_back=was_handed_back(prepared.cluster))
-    prepared = restore_hostnames(invocation.client, prepared)
+    prepared = restore_hostnames(client, prepared)
     values = read_values(prepared.conversion.prerequisites)
     renewed = _list_services_to_renew(prepared, options)
     desired = _build_desired(prepared, options, recreated=renewed)
     orphans = list_removals(desired, prepared.cluster.observed)
 
-    facts = collect_facts(invocation.client, prepared, desired, list(desired.conversion.manifests))
+    facts = collect_facts(client, prepared, desired, list(desired.conversion.manifests))
     require_no_violation(facts)
-    with explain_conflicts(invocation.client, prepared, facts):
+    with explain_conflicts(client, prepared, facts):
         dry_run = check_deployment(invocation, prepared, orphans, may_ask=not options.assume_yes)
-    values, secrets = check_values(invocation.client, prepared, values)
+    values, secrets = check_values(client, prepared, values)
 
     actions = {service: result.action for service, result in dry_run.items()}
     facts = add_risk_facts(
-        invocation.client, prepared, facts, actions, secrets, renewed=renewed, converts_data=options.upgrade_data
+        client, prepared, facts, actions, secrets, renewed=renewed, converts_data=options.upgrade_data
     )
     confirm_risks(invocation, prepared, facts, dry_run)
     if not options.assume_yes:
@@ -167,21 +169,16 @@ def _review(invocation: Invocation, prepared: PreparedProject, options: UpOption
 
 def _upload(invocation: Invocation, review: _Review, options: UpOptions) -> Submission:
     """Pull, build and push. The images and folders stay pending, so they have no effect without the apply."""
-    prepared = review.prepared
+    client, prepared = invocation.client, review.prepared
     images = select_images(invocation, prepared, options.timeout_s)
-    store_new_values(
-        invocation.client, prepared.cluster, review.values
-    )  # If the cluster rejects a value, the user need not wait for the build.
-    with build_project(
-        invocation, prepared, lambda image: predict_image_nodes(invocation.client, prepared, image)
-    ) as built:
+    store_new_values(client, prepared.cluster, review.values)  # A rejected value is reported before the build.
+    with build_project(invocation, prepared, partial(predict_image_nodes, client, prepared)) as built:
         prepared = built.prepared
         confirm_built_databases(invocation, prepared, review.facts, review.renewed)
         reviewed_release = review_concurrent_releases(invocation, prepared, prepared.newest_release)
         uploads = upload_images(invocation, built, pending=True)
-    uploads += upload_folders(
-        invocation, prepared.cluster, _select_folders(prepared.conversion, writable=False), pending=True
-    )
+    folders = _select_folders(prepared.conversion, writable=False)
+    uploads += upload_folders(invocation, prepared.cluster, folders, pending=True)
     create_bound_directories(prepared.conversion)
     return Submission(
         prepared=prepared,
@@ -215,18 +212,16 @@ def _apply(
         save_record(invocation.client, prepared)
 
         # The writable folders are read only now, because a takeover has just stopped the containers that write to them.
-        folders = upload_folders(
-            invocation, prepared.cluster, _select_folders(prepared.conversion, writable=True), pending=True
-        )
-        submission = replace(submission, uploads=[*submission.uploads, *folders])
+        folders = _select_folders(prepared.conversion, writable=True)
+        uploads = upload_folders(invocation, prepared.cluster, folders, pending=True)
+        submission = replace(submission, uploads=[*submission.uploads, *uploads])
         if options.upgrade_data:
             upgrade = upgrade_data(invocation, prepared, submission.uploads, assume_yes=options.assume_yes)
             submission = replace(submission, upgrade_orders=stack.enter_context(upgrade))
 
         stack.enter_context(invocation.stopwatch.measure("rollout"))
-        stack.enter_context(
-            renew_volumes(invocation, prepared.cluster, prepared.conversion, review.renewed, options.timeout_s)
-        )
+        renewal = renew_volumes(invocation, prepared.cluster, prepared.conversion, review.renewed, options.timeout_s)
+        stack.enter_context(renewal)
         yield apply_submission(invocation, submission)
 
 

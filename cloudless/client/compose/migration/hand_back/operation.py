@@ -61,6 +61,8 @@ class _HandBack:
         self._client = invocation.client
         self._namespace = invocation.namespace
         self._prepared = prepared
+        self._cluster = prepared.cluster
+        self._project = prepared.project.name
         self._options = options
         self._is_resumed = earlier is not None
         self._store = RecordStore(self._client, self._namespace, earlier)
@@ -89,8 +91,8 @@ class _HandBack:
 
     def run(self) -> list[tuple[str, str]]:
         if self._is_handed_back and not (self._is_destination and self._remaining.list_filled()):
-            report(f"project {self._prepared.project.name} has already been handed back to {self._record.location}")
-            for data in list_uncopied_data(self._client, self._prepared.cluster, self._plan):
+            report(f"project {self._project} has already been handed back to {self._record.location}")
+            for data in list_uncopied_data(self._client, self._cluster, self._plan):
                 warn(f"the hand-back may not have included {data}")
             _report_kept_data(self._record)
             return []
@@ -98,7 +100,7 @@ class _HandBack:
         for volume, destination in self._remaining.list_filled():
             report(f"volume {volume} {'would be' if self._options.dry_run else 'is'} copied to {destination}")
         self._confirm_uncopied_data()
-        differences = list(list_differences(self._prepared.cluster, self._prepared.full_conversion, self._plan))
+        differences = list(list_differences(self._cluster, self._prepared.full_conversion, self._plan))
         if not self._options.dry_run:
             with self._invocation.hooks.raise_on_interrupt():
                 if self._is_resumed:
@@ -110,39 +112,35 @@ class _HandBack:
             report("\n  ".join(("Docker Compose will not:", *differences)))
         if not self._options.dry_run:
             report("the hand-back is complete, and the cluster keeps its volumes; run `docker compose up -d` now")
-        services = (*self._prepared.cluster.deployed.services.values(), *self._prepared.cluster.deployed.one_offs)
+        services = (*self._cluster.deployed.services.values(), *self._cluster.deployed.one_offs)
         copied = [("volume", name) for name in self._plan.destinations]
         return [*copied, *(("service", get_service_name(workload)) for workload in services)]
 
     def _check(self) -> None:
         plan = self._plan
-        if not self._prepared.cluster.deployed.services and not plan.destinations and not self._is_resumed:
+        if not self._cluster.deployed.services and not plan.destinations and not self._is_resumed:
             raise NotFound(
-                f"namespace {self._namespace} has no services or volumes of project {self._prepared.project.name}",
+                f"namespace {self._namespace} has no services or volumes of project {self._project}",
                 hint="run `cloudless compose ls` to list the deployed projects",
             )
         if not self._is_destination:
             raise Conflict(f"a hand-back to {self._record.location} is unfinished", hint=f"{_REPEAT} there")
-        if (
-            orphans := self._prepared.cluster.deployed.services.keys() - plan.specs.keys()
-        ) and not self._options.orphans:
+        if (orphans := self._cluster.deployed.services.keys() - plan.specs.keys()) and not self._options.orphans:
             raise Conflict(
                 f"service {', '.join(sorted(orphans))} is deployed, but missing or disabled in the Compose files",
                 hint="enable its profile to hand it back too, or add --remove-orphans",
             )
-        if self._prepared.cluster.origin_warning:
-            warn(self._prepared.cluster.origin_warning)
-        checks.require_reachable_data(self._prepared.cluster, plan, self._engine)
-        checks.require_no_local_user(self._prepared.project.name, self._remaining)
+        if self._cluster.origin_warning:
+            warn(self._cluster.origin_warning)
+        checks.require_reachable_data(self._cluster, plan, self._engine)
+        checks.require_no_local_user(self._project, self._remaining)
         if not self._is_resumed or self._is_handed_back:  # Otherwise, the earlier attempt uses part of the space.
             if not self._options.dry_run:
                 self._archives.delete()
-            checks.require_space(
-                self._client, self._prepared.cluster, self._remaining, self._engine, self._archives.directory
-            )
+            checks.require_space(self._client, self._cluster, self._remaining, self._engine, self._archives.directory)
 
     def _confirm_uncopied_data(self) -> None:
-        if not (uncopied := "; ".join(list_uncopied_data(self._client, self._prepared.cluster, self._plan))):
+        if not (uncopied := "; ".join(list_uncopied_data(self._client, self._cluster, self._plan))):
             return
         problem = f"this data is not copied, so Docker Compose would start without it: {uncopied}"
         if self._options.dry_run or self._is_resumed:
@@ -153,8 +151,8 @@ class _HandBack:
 
     def _download(self) -> None:
         """Stop the services, download their data and store the record. A failure starts the services again."""
-        options = self._options
-        client, deployed = self._client, self._read_deployed()
+        client, options = self._client, self._options
+        deployed = self._read_deployed()
         active = [name for name, workload in deployed.services.items() if _is_active(workload)]
         try:
             remove_workloads(client, deployed.one_offs, options.timeout_s, stop_timeout=options.stop_timeout)
@@ -162,7 +160,7 @@ class _HandBack:
             stop_workloads(client, workloads, options.timeout_s, stop_timeout=options.stop_timeout)
             self._record = record_sources(self._record, *self._read_idle_state())
             self._archives.download(self._client, self._namespace, self._plan.destinations)
-            checks.require_no_local_user(self._prepared.project.name, self._plan)
+            checks.require_no_local_user(self._project, self._plan)
             self._store.save(self._record)
             self._require_unchanged_sources()
         except BaseException as error:
@@ -187,7 +185,7 @@ class _HandBack:
         """Raises Conflict if a service is running or a volume is in use."""
         volumes = list_volumes(self._client, self._namespace)
         deployed = self._read_deployed()
-        if volumes.keys() != self._prepared.cluster.volumes.keys():
+        if volumes.keys() != self._cluster.volumes.keys():
             raise Conflict("another command changed the project's volumes during the hand-back", hint=_REPEAT)
         if active := ", ".join(name for name, workload in deployed.services.items() if _is_active(workload)):
             hint = f"run `cloudless compose down`, and {_REPEAT}" if self._is_resumed else _REPEAT
@@ -235,7 +233,7 @@ class _HandBack:
             remove_services(
                 self._client,
                 self._namespace,
-                self._prepared.project.name,
+                self._project,
                 workloads,
                 self._options,
             )
