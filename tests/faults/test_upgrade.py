@@ -31,12 +31,13 @@ from cloudless.rpc.v1.workload_pb2 import ScaleWorkloadRequest
 from tests.faults.rig.leading import leader_and_term, others_than
 from tests.faults.rig.members import member_ids
 from tests.faults.rig.processes import RUN_VARIABLE
-from tests.faults.rig.releases import GRADE, ORIGIN, THIS, NamedAsBefore, Release, build_release, unpack_release
+from tests.faults.rig.releases import GRADE, ORIGIN, THIS, Release, build_release, unpack_release
 from tests.faults.rig.scenario import Need, scenario
 from tests.faults.rig.tasks import run_workload, running, wait_running
 from tests.faults.rig.trial import Trial
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
+from tests.integration.earlier_release import LATEST_RELEASE
 
 GAP_MAX_S = 3.0
 """A leader that hands over costs a tenth of a second, etcd's own election up to one; the rest is a busy machine."""
@@ -116,45 +117,30 @@ def test_a_finished_upgrade_has_no_way_back(trial: Trial, tmp_path: Path) -> Non
         now = later
 
 
-@scenario(36, budget_s=400)
-def test_a_cluster_of_0_1_goes_straight_to_this_release_and_back(trial: Trial, tmp_path: Path) -> None:
-    go_and_return(trial, unpack_release(tmp_path, "0.1.0"))
-
-
 @scenario(36, needs=(Need.ROOT,), budget_s=400)
-def test_a_cluster_of_0_2_goes_to_this_release_and_back_with_its_secrets_and_volumes(
+def test_the_latest_release_goes_to_this_one_and_back_with_its_secrets_and_volumes(
     trial: Trial, tmp_path: Path
 ) -> None:
-    go_and_return(trial, unpack_release(tmp_path, "0.2.0"), *KEEPING)
+    go_and_return(trial, unpack_release(tmp_path, LATEST_RELEASE), *KEEPING)
 
 
 @scenario(36, needs=(Need.ROOT,), budget_s=400)
-def test_an_upgrade_from_0_1_can_be_finished_before_its_agents_are_upgraded(trial: Trial, tmp_path: Path) -> None:
-    """They keep their tasks and get new ones; what they do not know waits for them to be upgraded.
-
-    An upgrade to 0.2 had begun before, so that three versions run together for a while.
-    """
-    earlier, between = (unpack_release(tmp_path, version) for version in ("0.1.0", "0.2.0"))
-    cluster = start_earlier(trial, earlier)
-    step(trial, between, by=THIS)
+def test_an_upgrade_can_be_finished_before_its_agents_are_upgraded(trial: Trial, tmp_path: Path) -> None:
+    """The agents of the latest release keep their tasks and get new ones."""
+    latest = unpack_release(tmp_path, LATEST_RELEASE)
+    cluster = start_earlier(trial, latest)
     for number in trial.rounds():
         while plan(cluster, THIS)["order"]:
             step(trial, THIS)
         said = must(run_cli(cluster, "cluster", "upgrade", "--finish", "--yes"))
-        assert (f"the feature level is now {THIS.level} (previously 0.1)" in said) is (number == 1)
+        assert (f"the feature level is now {THIS.level} (previously {latest.level})" in said) is (number == 1)
         cluster.call(SET_SECRET, SetSecretRequest(namespace="default", name="password", value=b"first"))
-        names = [f"keeps-{number}-{index}" for index in range(len(KEEPING))]
-        for name, spec in zip(names, KEEPING, strict=True):
-            cluster.apply(manifest_of(name, env={RUN_VARIABLE: trial.run_id}, lostAfter="60m", **spec))
-        plain = run_workload(trial, f"plain-{number}", 2, lostAfter="60m")
-        trial.settle()
-        assert not any(running(cluster, name) for name in names if number == 1)
+        specs = {f"keeps-{number}-{index}": spec for index, spec in enumerate(KEEPING)}
+        tasks = {name: run_workload(trial, name, 1, lostAfter="60m", **spec) for name, spec in specs.items()}
         for agent in cluster.agents:
             restart(trial, agent.name, THIS)
-        for name in names:
-            wait_running(cluster, name, 1)
-        assert running(cluster, f"plain-{number}") == plain
         trial.settle()
+        assert {name: running(cluster, name) for name in specs} == tasks
 
 
 # --- from an earlier release ---
@@ -170,7 +156,7 @@ KEEPING = (
         "command": ["sh", "-c", "echo start >> /srv/starts; exec sleep 1000000"],
     },
 )
-"""What 0.2 brought for tasks that keep something."""
+"""The specs of tasks that have a secret, a file and a volume."""
 
 
 def start_earlier(trial: Trial, earlier: Release) -> LocalCluster:
@@ -178,7 +164,7 @@ def start_earlier(trial: Trial, earlier: Release) -> LocalCluster:
         for process in cluster.processes.values():
             process.tree = earlier.tree
 
-    return trial.start(place=NamedAsBefore(), prepare=prepare)
+    return trial.start(prepare=prepare)
 
 
 def go_and_return(trial: Trial, earlier: Release, *specs: dict[str, Any]) -> None:
@@ -187,8 +173,7 @@ def go_and_return(trial: Trial, earlier: Release, *specs: dict[str, Any]) -> Non
     No task is started anew on the way, also of `specs`, and each can be changed by either release.
     """
     cluster = start_earlier(trial, earlier)
-    if specs:
-        cluster.call(SET_SECRET, SetSecretRequest(namespace="default", name="password", value=b"first"))
+    cluster.call(SET_SECRET, SetSecretRequest(namespace="default", name="password", value=b"first"))
     names = [f"keeps-{number}" for number in range(len(specs))]
     specs = tuple({"lostAfter": "60m", **spec} for spec in specs)  # an agent takes a moment to return
     held = {name: run_workload(trial, name, 1, **spec) for name, spec in zip(names, specs, strict=True)}

@@ -1,117 +1,64 @@
-"""What of an earlier release's words is missing from a later one's: in answers, commands, messages and documents.
+"""Find what the latest release offers to programs and the current code lacks.
 
-Each function returns a line for every break, and nothing for what is new.
+Each function yields one line for each break. Additions are not breaks.
 """
 
 from __future__ import annotations
 
-import json
+import ast
 import re
-import sys
 from collections.abc import Iterator
 from typing import Any
 
 import click
-import yaml
 
-PASSING = re.compile(
-    r"id|uid|.*Uid|.*Id|.*AtMs|.*SinceMs|.*UntilMs|.*AfterMs|revision|.*Revision|host|port|ports|order|pid|usage|term|sequence|"
-    r"message|problems|reason|atMs|inUse|coordinators|sinceMs|.*Urls|clusterKeys|enrolledBy|lastHeardS|tasksLive|reserved|free|.*[sS]taleness.*|.*AgeS|.*InS|.*Pem|.*pin|.*Hash.*|.*Address.*|traceparent|address.*|digest|.*Bytes|.*Mb|zone|incarnation|"
-    r"version|.*Version|featureLevel|capabilities|entries|cloudless\.io/arch"
-)
-"""Fields that differ between clusters, machines, tasks and moments, and words for people: only their type must stay."""
-NEW_DEFAULTS = {"spreadTopology": ("NONE", "NODE"), "pack": (50, 0), "balance": (0, 50)}
-"""The old and the new default. Existing workloads (`core.manifest.defaults`) and clusters keep the old one."""
-REWORDED = {
-    "1 task has no node": "1 task cannot be placed",
-    "compact the history (ordered)": "compact the history (requested manually)",
-    "every coordinator runs that version already": "all coordinators already run the target version",
-    "goes on (generation": "resumed (generation",
-}
-"""Text for humans in the recorded answers, and its current wording. The old CLI still prints its own old text."""
-_NAMED_BY_USERS = {"env", "labels", "annotations", "nodeSelector", "ports"}
-_ID = re.compile(r"(?<=-)[a-z2-7]{8}\b")
+DOCUMENTED_ALIASES = ("ls", "inspect", "rm", "describe")
+_FUNCTION = re.compile(r"(?P<owner>\w+: )?(?P<definition>(async )?(?P<name>\w+)\(.*\) -> .*)")
 
 
-def breaks_of_answer(old: Any, new: Any, where: str = "", *, passing: bool = False) -> Iterator[str]:
-    """Compare JSON: what the old answer showed must be in the new one, of that type and, unless `passing`, value."""
+def breaks_of_answer(old: Any, new: Any, where: str = "") -> Iterator[str]:
+    """Compare the keys and types of two JSON documents. The items of a list may be in any order."""
     if isinstance(old, dict) and isinstance(new, dict):
         for key, value in old.items():
-            if passing and key in _NAMED_BY_USERS & new.keys():
-                continue  # of another task perhaps
             if key in new:
-                passes = passing or _passes(key, value)
-                yield from breaks_of_answer(value, new[key], f"{where}.{key}", passing=passes)
+                yield from breaks_of_answer(value, new[key], f"{where}.{key}")
             else:
                 yield f"{where}.{key} is gone"
     elif isinstance(old, list) and isinstance(new, list):
-        if len(old) != len(new) and not passing:
-            yield f"{where} had {len(old)} entries, has {len(new)}"
-        left = list(new)
-        for number, value in enumerate(old[: len(new)]):  # tasks are told by their ids, which are random
-            best, fewest = 0, None
-            for at, other in enumerate(left):
-                found = list(breaks_of_answer(value, other, f"{where}[{number}]", passing=passing))
-                if fewest is None or len(found) < len(fewest):
-                    best, fewest = at, found
-                if not found:
-                    break
-            yield from fewest or ()
-            del left[best]
-    elif passing and (old is None or new is None):
-        return  # an optional field of another task
-    elif NEW_DEFAULTS.get(where.rpartition(".")[2]) == (old, new) or (isinstance(old, str) and _reword(old) == new):
-        return
-    elif type(old) is not type(new) or not (passing or _meaning(old) == _meaning(new)):
+        for item in old:
+            candidates = (list(breaks_of_answer(item, other, f"{where}[]")) for other in new)
+            yield from min(candidates, key=len, default=())
+    elif old is not None and new is not None and type(old) is not type(new):
         yield f"{where} was {old!r}, is {new!r}"
 
 
-def essence_of_answer(old: Any, *, passing: bool = False) -> Any:
-    """Return what `breaks_of_answer` looks at of an old answer: the same breaks are found by it, and it is small."""
-    if isinstance(old, dict):
-        ignored = _NAMED_BY_USERS if passing else set()
-        return {
-            key: None if key in ignored else essence_of_answer(value, passing=passing or _passes(key, value))
-            for key, value in old.items()
-        }
-    if isinstance(old, list):
-        found = [essence_of_answer(value, passing=passing) for value in old]
-        return [value for at, value in enumerate(found) if value not in found[:at]] if passing else found
-    if passing:
-        return type(old)() if old is not None else None
-    meaning = _meaning(old)
-    if isinstance(meaning, dict):
-        return "\n".join(f"{key}: {json.dumps(meaning[key], sort_keys=True)}" for key in sorted(meaning))
-    return meaning
+def breaks_of_python_api(old: list[str], new: list[str]) -> Iterator[str]:
+    """Compare two versions of `public_api.txt`. A function may gain optional keyword-only arguments."""
+    functions = {(match["owner"], match["name"]): match for line in new if (match := _FUNCTION.fullmatch(line))}
+    for line in sorted(set(old) - set(new)):
+        before = _FUNCTION.fullmatch(line)
+        after = before and functions.get((before["owner"], before["name"]))
+        if not (before and after and _is_extension(before["definition"], after["definition"])):
+            yield f"`{line}` has changed"
 
 
-def _reword(text: str) -> str:
-    for old, new in REWORDED.items():
-        text = text.replace(old, new)
-    return text
+def _is_extension(old: str, new: str) -> bool:
+    before, after = (_parse_function(definition) for definition in (old, new))
+    known = {argument.arg for argument in before.args.kwonlyargs}
+    keywords = zip(after.args.kwonlyargs, after.args.kw_defaults, strict=True)
+    kept = [(argument, default) for argument, default in keywords if argument.arg in known or default is None]
+    after.args.kwonlyargs = [argument for argument, _ in kept]
+    after.args.kw_defaults = [default for _, default in kept]
+    return ast.dump(before) == ast.dump(after)
 
 
-def _passes(key: str, value: Any) -> bool:
-    """Say whether only the type of a field counts."""
-    return PASSING.fullmatch(key) is not None and not _has_objects(value)
-
-
-def _has_objects(value: Any) -> bool:
-    return isinstance(value, list) and any(isinstance(one, dict) for one in value)
-
-
-def _meaning(value: Any) -> Any:
-    """Return a value without random ids; of a manifest what it says, since its maps are told in any order."""
-    if isinstance(value, str) and value.startswith("apiVersion:"):
-        manifest = yaml.safe_load(value)
-        placement = manifest["spec"].get("placement", {})
-        placement["spreadTopology"] = placement.get("spreadTopology", "none").replace("node", "none")  # NEW_DEFAULTS
-        return manifest
-    return _ID.sub("", value) if isinstance(value, str) else value
+def _parse_function(definition: str) -> Any:
+    prefix = "async " if definition.startswith("async ") else ""
+    return ast.parse(f"{prefix}def {definition.removeprefix(prefix)}: ...").body[0]
 
 
 def breaks_of_commands(old: dict[str, Any], program: click.Group) -> Iterator[str]:
-    """Look for every command of `describe_commands`, by every word for it, with all of its parameters."""
+    """Look for every command of `describe_commands`, with all of its parameters."""
     for words, parameters in old.items():
         command: click.Command | None = program
         for word in words.split():
@@ -159,11 +106,10 @@ def describe_parameters(command: click.Command) -> dict[str, Any]:
 
 
 def describe_commands(group: click.Group, words: str = "") -> dict[str, Any]:
-    """Return the parameters of every command there is, by every word that people may type for it."""
+    """Return the parameters of every listed command, also under its documented aliases."""
     found = {words: describe_parameters(group)}
     context = click.Context(group)
-    shared_aliases = getattr(sys.modules.get("cloudless.cli.lazy_commands"), "ALIASES", ())  # Since 0.12.
-    for word in dict.fromkeys([*group.list_commands(context), *getattr(group, "_aliases", ()), *shared_aliases]):
+    for word in dict.fromkeys([*group.list_commands(context), *DOCUMENTED_ALIASES]):
         command = group.get_command(context, word)
         path = f"{words} {word}".strip()
         if isinstance(command, click.Group):

@@ -44,6 +44,7 @@ COMMITS = {
 Two commits each were released with the versions 0.3.0 and 0.4.0. No commit has the version 0.5.0 or 0.6.0, because
 those changes were first published in 0.7.0.
 """
+LATEST_RELEASE = list(COMMITS)[-1]
 _SERVER = Path(__file__).with_name("command_server.py")
 _KEPT_VARIABLES = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 _DESCRIPTOR_FUNCTIONS = """
@@ -112,6 +113,13 @@ def unpack_shared(directories: pytest.TempPathFactory, release: str) -> Path:
         with suppress(OSError):  # Another worker was faster.
             unpacked.rename(tree)
     return tree
+
+
+def read_file(release: str, path: str) -> str:
+    """Return a file of a release, such as a page of its manual. Call `unpack` first, which checks the history."""
+    shown = _run_git(ROOT, "show", f"{COMMITS[release]}:{path}")
+    assert shown.returncode == 0, shown.stderr
+    return shown.stdout.decode()
 
 
 def _run_git(checkout: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:

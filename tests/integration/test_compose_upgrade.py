@@ -1,6 +1,6 @@
 """Compose projects that release 0.3 deployed keep their volumes, secrets, routes and pushed images.
 
-The current client is used both before and after the cluster is upgraded.
+The cluster is stopped, and the current code starts on its data.
 """
 
 import json
@@ -10,7 +10,7 @@ import pytest
 
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.earlier_release import unpack_shared
-from tests.integration.upgrade_steps import run, start_old_cluster, upgrade
+from tests.integration.upgrade_steps import run, start_old_cluster, upgrade_stopped
 
 pytestmark = [
     pytest.mark.integration,
@@ -45,38 +45,31 @@ def cluster(tmp_path_factory, docker_daemon, old_release):
         yield cluster
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):
+def test_shop_keeps_its_data(shell, cluster, old_release):
     def read_rows():
         return shell.compose("exec", "db", "cat", "/named/rows", "/plain/rows").stdout.split()
 
     shell.write("compose.yaml", COMPOSE_FILE)
     shell.write("app/Dockerfile", f"FROM {IMAGE}\nCOPY version /version\n")
     shell.write("app/version", "built\n")
-    if is_upgraded:  # A 0.3 cluster cannot compare secrets, so `compose plan` would report a possible change.
-        shell.write("compose.override.yaml", SECRET_OVERRIDE)
-        shell.write("password", "first\n")
+    shell.write("compose.override.yaml", SECRET_OVERRIDE)
+    shell.write("password", "first\n")
     old_client = replace(shell, environment=shell.environment | {"PYTHONPATH": str(old_release)})
     assert "0.3.0" in run(old_client, "--version")
     run(old_client, "network", "set", "--proxy-labels", "edge=true")  # No node has this label, so no proxy starts.
     run(old_client, "compose", "up", "-d")
     run(old_client, "compose", "exec", "db", "sh", "-c", "echo named > /named/rows; echo plain > /plain/rows")
     tasks = shell.tasks()
-    if is_upgraded:
-        upgrade(cluster, shell)
-
-    shell.compose("plan")
-    assert "unchanged" in run(shell, "workload", "apply", "-", "--no-wait", stdin=shell.compose("convert").stdout)
-    shell.compose("up", "-d")
-    run(old_client, "compose", "up", "-d")
+    upgrade_stopped(cluster, shell)
     assert shell.tasks() == tasks
-    if is_upgraded:
-        assert shell.compose("exec", "db", "cat", "/run/secrets/password").stdout == "first\n"
-        shell.compose("up", "-d", "--scale", "db=0")
-        shell.compose("rollback")
-        history = json.loads(shell.compose("history", "-o", "json").stdout)
-        assert [release["kind"] for release in history] == ["ROLLBACK", "DEPLOYMENT", "ADOPTION"]
-        assert read_rows() == ["named", "plain"]
+
+    shell.compose("up", "-d")
+    assert shell.compose("exec", "db", "cat", "/run/secrets/password").stdout == "first\n"
+    shell.compose("up", "-d", "--scale", "db=0")
+    shell.compose("rollback")
+    history = json.loads(shell.compose("history", "-o", "json").stdout)
+    assert [release["kind"] for release in history[:2] + history[-1:]] == ["ROLLBACK", "DEPLOYMENT", "ADOPTION"]
+    assert read_rows() == ["named", "plain"]
     assert [route["host"] for route in json.loads(run(shell, "ingress", "list", "-o", "json"))] == ["shop.localhost"]
 
     # Without the image in Docker, the agent has to load the copy that the old release stored.
@@ -87,11 +80,10 @@ def test_shop_keeps_its_data(shell, cluster, old_release, is_upgraded):
     assert shell.compose("exec", "db", "cat", "/version").stdout == "built\n"
     assert (read_rows(), shell.volumes()) == (["named", "plain"], ["db", "plain"])
 
-    assert ("volume undelete" in shell.compose("down", "-v", "--yes").stderr) == is_upgraded
+    assert "volume undelete" in shell.compose("down", "-v", "--yes").stderr
     assert shell.volumes() == []
-    if is_upgraded:
-        for name in ("db", "plain"):
-            cluster.until(lambda name=name: name in run(shell, "volume", "list", "-n", "shop", "--deleted"), name)
-            run(shell, "volume", "undelete", f"shop/{name}")
-        shell.compose("up", "-d")
-        assert read_rows() == ["named", "plain"]
+    for name in ("db", "plain"):
+        cluster.until(lambda name=name: name in run(shell, "volume", "list", "-n", "shop", "--deleted"), name)
+        run(shell, "volume", "undelete", f"shop/{name}")
+    shell.compose("up", "-d")
+    assert read_rows() == ["named", "plain"]

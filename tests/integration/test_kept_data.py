@@ -1,7 +1,8 @@
 """The current code opens all data of each earlier release: etcd, backups, agent journals, volumes and contexts.
 
 For each release, `old_data` fills a cluster with that release's own programs and kills it. All certificates are then
-made to expire, and the current code starts on the same directories.
+made to expire, and the current code starts on the same directories, and restores the release's backups. Both raise
+the feature level to the oldest supported level.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from typing import Any
 import pytest
 
 import cloudless
-from cloudless.core.versions import level_of
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, level_of
 from cloudless.etcd.binary_lookup import EtcdBinary
 from tests import preloaded
 from tests.architecture.tree import ROOT
@@ -27,7 +28,6 @@ from tests.integration import old_data
 from tests.integration.earlier_release import (
     COMMITS,
     CommandLine,
-    feature_level_of,
     includes,
     to_parameters,
     unpack_shared,
@@ -124,9 +124,9 @@ def by_name(rows: list[Any]) -> dict[str, Any]:
 
 
 def test_the_coordinator_has_every_record_unchanged(upgrade: Upgrade) -> None:
-    assert_no_losses(upgrade.old.state, upgrade.state)
+    assert_no_losses(upgrade.old.state, upgrade.state, ["featureLevel"])
     status = upgrade.state["cluster status"]
-    assert (status["quarantined"], status["featureLevel"]) == (0, feature_level_of(upgrade.cluster.release))
+    assert (status["quarantined"], status["featureLevel"]) == (0, OLDEST_SUPPORTED_LEVEL)
 
 
 def test_workloads_and_settings_have_the_values_that_were_set(upgrade: Upgrade) -> None:
@@ -186,7 +186,8 @@ def test_backups_are_valid_and_restore_every_record(upgrade: Upgrade, tmp_path: 
     if AUDIT_TRAIL in expected:  # The download of a backup is recorded after the backup has been made.
         expected[AUDIT_TRAIL] = [entry for entry in expected[AUDIT_TRAIL] if entry["kind"] != "StateDownloaded"]
     assert_no_losses(expected, state, CHANGED_BY_RESTORE)
-    assert state["cluster status"]["quarantined"] == 0
+    status = state["cluster status"]
+    assert (status["quarantined"], status["featureLevel"]) == (0, OLDEST_SUPPORTED_LEVEL)
     assert (tmp_path / "from-plain/etcd/member").is_dir()
 
 
@@ -319,21 +320,16 @@ def test_a_site_stays_in_maintenance(upgrade: Upgrade) -> None:
     assert old_data.MAINTENANCE_MESSAGE in upgrade.cli.output("ingress", "list", "-o", "json")
 
 
-def test_the_old_command_line_works_before_and_after_the_upgrade_is_finished(upgrade: Upgrade) -> None:
-    cluster, old_cli = upgrade.cluster, upgrade.old.cli
+def test_an_unused_token_and_the_manifests_survive_the_end_of_the_upgrade(upgrade: Upgrade) -> None:
+    cluster, cli = upgrade.cluster, upgrade.cli
     upgrade.start_agents()
-    cluster.sign_in(old_cli, "ada", upgrade.old.unused_token)
-    assert old_cli.json("whoami", CONFIG=cluster.config_of("ada"))["name"] == "ada"
+    cluster.sign_in(cli, "ada", upgrade.old.unused_token)
+    assert cli.json("whoami", CONFIG=cluster.config_of("ada"))["name"] == "ada"
 
-    cluster.until(lambda: upgrade.cli("cluster", "upgrade", "--finish", "--yes").code == 0, "the upgrade is finished")
-    state = read_state(old_cli, cluster.release)
+    cluster.until(lambda: cli("cluster", "upgrade", "--finish", "--yes").code == 0, "the upgrade is finished")
+    state = read_state(cli, cluster.release)
     assert state["cluster status"]["featureLevel"] == level_of(cloudless.__version__)
     manifests = {query: answer for query, answer in upgrade.old.state.items() if query.startswith("manifest ")}
     manifests.pop("manifest team-b/leaving")
     assert_no_losses(manifests, state)
-
-    manifest = cluster.write("web.yaml", old_cli.output("workload", "get", "web", "-o", "yaml"))
-    assert [result["action"] for result in old_cli.json("workload", "apply", "-f", manifest)] == ["unchanged"]
-    old_cli.output("workload", "scale", "team-a/nowhere", "3")
-    assert upgrade.cli.json("workload", "get", "team-a/nowhere")["record"]["spec"]["replicas"] == 3
-    assert old_cli.output("workload", "logs", "job").count("output of job") == 2
+    assert cli.output("workload", "logs", "job").count("output of job") == 2

@@ -1,195 +1,162 @@
-"""Programs written against the earliest release that is supported keep working: its own command line and agents prove
-it.
+"""A program that follows the manual of the latest release keeps working, apart from the breaks in the changelog.
 
-A cluster whose coordinator is of today, with old agents and one of today, is asked everything by the old command line,
-by today's and over HTTP. It must answer what the old release did on a cluster of its own; see `recorded_answers`.
+The names are compared without a cluster. For the output, one cluster is queried before and after the upgrade of its
+coordinator, and the exit codes and the keys and types of the JSON documents are compared.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+import re
+from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from cloudless.cli.main import cli as program
-from cloudless.etcd.binary_lookup import EtcdBinary
+from cloudless.core.monitoring.doctor.finding_catalog import KINDS
 from cloudless.settings import find_unknown_settings
+from tests.architecture.public_api import describe_public_api
 from tests.architecture.tree import ROOT
-from tests.integration.broken_promises import breaks_of_answer, breaks_of_commands, breaks_of_shape
-from tests.integration.cluster import LocalCluster, manifest_of
-from tests.integration.earlier_release import COMMITS, Answer, CommandLine, ask_release, to_parameters, unpack_shared
-from tests.integration.etcd_fixture import binary
-from tests.integration.recorded_answers import Record, Recorded, read_record
-from tests.integration.release_questions import (
-    AGENTS,
-    INSIDE,
-    JSON,
-    LIMITS_EXAMPLE,
-    MOMENTARY,
-    OF_RELEASES,
-    Answers,
-    Shown,
-    apply_all,
-    ask_http,
-    change,
-    command_line,
-    look,
-    start,
+from tests.integration.broken_promises import (
+    DOCUMENTED_ALIASES,
+    breaks_of_answer,
+    breaks_of_commands,
+    breaks_of_python_api,
+    breaks_of_shape,
 )
+from tests.integration.cluster import LocalCluster, manifest_of
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
+from tests.integration.earlier_release import LATEST_RELEASE, CommandLine, ask_release, read_file, unpack_shared
+from tests.integration.http_caller import HttpCaller
 
-__all__ = ["binary"]
 pytestmark = pytest.mark.integration
 
-TOLD_MAX = 40
+COMMAND_BREAKS = {
+    "`cloudless workload apply` has no --new-defaults any more",
+    "`cloudless workload plan` has no --new-defaults any more",
+}
+"""The breaks that the changelog lists. Each release starts with empty sets."""
+FINDING_BREAKS = {"older-defaults"}
+
+COORDINATOR, AGENT = "coordinator-1", "agent-1"
+QUERIES = """
+workload list|workload get web|workload describe web|workload history web|workload endpoints web|workload explain web
+workload rollout status web|task list|node list|node get agent-1|node describe agent-1|node top|secret list|config list
+volume list|namespace list|image list|folder list|ingress list|network get|registry list|notify list|credential list
+backup list|backup target list|status|cluster members|cluster leader|cluster digest|cluster maintenance status
+cluster autopilot get|cluster scheduler get|cluster snapshot list|cluster snapshot schedule|token list --all
+identity list|ca status|ca key|whoami|version --cluster|events|workload get absent|node get absent
+workload list --no-such-option
+"""
+CHANGES = """
+secret set password --from-file {manifest}|config set page --from-file {manifest}|workload apply -f {manifest} --wait
+workload plan -f {manifest}|workload scale job 2|node label agent-1 tier=gold|node cordon agent-1|node uncordon agent-1
+workload delete job --yes|secret delete password --yes|config delete page --yes
+"""
+PATHS = """
+/v1/whoami|/v1/cluster/status|/v1/coordinator|/v1/members|/v1/nodes|/v1/nodes/agent-1|/v1/workloads|/v1/tasks
+/v1/workloads/default/web|/v1/workloads/default/web/rollout|/v1/tasks/absent|/v1/events|/v1/identities|/v1/ca|/healthz
+"""
+
+
+def split(text: str) -> list[str]:
+    return text.strip().replace("\n", "|").split("|")
+
+
+def assert_only(breaks: Iterable[str], expected: Iterable[str] = ()) -> None:
+    assert sorted(set(breaks)) == sorted(expected)
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return unpack_shared(tmp_path_factory, LATEST_RELEASE)
+
+
+# --- with a cluster ---
 
 
 @dataclass
-class Both:
-    """What was answered by the old release alone, and by today's to the old command line and to its own.
+class Outputs:
+    """The output of the release, and of the upgraded coordinator with the old and the new CLI. The agent stays old."""
 
-    `newer`: why a task that names what old agents do not know waits, and what the doctor says of these agents.
-    `limits`: the results of `run_limits_example`.
-    """
-
-    before: Record
-    to_old: Shown
-    to_new: Shown
-    newer: Answer
-    doctor: Answer
-    limits: dict[str, Any]
+    commands: dict[str, Any]
+    old_cli_commands: dict[str, Any]
+    new_cli_commands: dict[str, Any]
+    http: tuple[dict[str, Any], dict[str, Any]]
+    metrics: tuple[dict[str, Any], dict[str, Any]]
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpack_shared(tmp_path_factory, "0.1.0")
+def outputs(tmp_path_factory: pytest.TempPathFactory, released: Path) -> Outputs:
+    spec = ClusterSpec(coordinators=1, agents=(AGENT,), tls=True)
+    with declare_cluster(spec, tmp_path_factory.mktemp("cluster")) as cluster:
+        for process in cluster.processes.values():
+            process.tree = released
+        start_cluster(cluster)
+        cluster.apply(manifest_of("web"))
+        commands, http, metrics = run_commands(cluster, released), call_http(cluster), scrape_metrics(cluster)
+        cluster.stop(COORDINATOR)
+        cluster.processes[COORDINATOR].tree = ROOT
+        cluster.start(COORDINATOR)
+        cluster.wait_ready()
+        return Outputs(
+            commands,
+            run_commands(cluster, released),
+            run_commands(cluster, ROOT),
+            (http, call_http(cluster)),
+            (metrics, scrape_metrics(cluster)),
+        )
 
 
-@pytest.fixture(scope="module", params=to_parameters(COMMITS))
-def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the tree of each release, one after the other."""
-    return unpack_shared(tmp_path_factory, request.param)
+def run_commands(cluster: LocalCluster, tree: Path) -> dict[str, Any]:
+    """Return the output of each command under its exit code. The changes undo each other."""
+    manifest = cluster.root / "job.yaml"
+    manifest.write_text(manifest_of("job", rollout={"minReady": "0s"}))
+    settings = {"COORDINATORS": ",".join(cluster.api_addresses()), **cluster.trust.cli_settings()}
+    results = {}
+    with closing(CommandLine(tree, settings)) as cli:
+        cli.output("workload", "rollout", "status", "web", "--wait")
+        for command in (*split(QUERIES), *split(CHANGES)):
+            answer = cli(*command.format(manifest=manifest).split(), "-o", "json")
+            assert answer.code in (0, 1) or "absent" in command or "no-such" in command, f"{command}: {answer.errors}"
+            results[command] = {f"exit code {answer.code}": answer.json}
+        cluster.until(lambda: len(cli.json("workload", "list")) == 1, "the deletion has finished")
+    return results
 
 
-@pytest.fixture(scope="module")
-def both(tmp_path_factory: pytest.TempPathFactory, binary: EtcdBinary, old: Path) -> Both:
-    to_old, to_new = Shown(), Shown()
-    with (
-        start(tmp_path_factory.mktemp("cluster"), binary, old, ROOT) as cluster,
-        command_line(cluster, old) as old_cli,
-        command_line(cluster, ROOT) as new_cli,
-    ):
-        apply_all(cluster, old_cli, to_old)
-        with ThreadPoolExecutor() as threads:
-            looks = [threads.submit(look, old_cli, to_old), threads.submit(look, new_cli, to_new)]
-            for one in looks:
-                one.result()
-        change(cluster, old_cli, to_old)
-        apply_all(cluster, new_cli, to_new, settle=False)
-        change(cluster, new_cli, to_new)
-        ask_http(cluster, to_new)
-        cluster.apply(manifest_of("newer", workingDir="/", placement={"zones": [AGENTS["agent-1"]]}))
-        newer = cluster.until(lambda: explain(new_cli, "newer"), "it is told why the task has no node")
-        doctor = new_cli("cluster", "doctor", *JSON)
-        limits = run_limits_example(cluster, old_cli)
-    return Both(read_record(), to_old, to_new, newer, doctor, limits)
+def call_http(cluster: LocalCluster) -> dict[str, Any]:
+    caller = HttpCaller(cluster.processes[COORDINATOR].address("http"), cluster.trust.web())
+    responses = {path: caller.ask("GET", path, None) for path in split(PATHS)}
+    return {path: {f"status {response.status}": response.json} for path, response in responses.items()}
 
 
-def run_limits_example(cluster: LocalCluster, cli: CommandLine) -> dict[str, Any]:
-    """Apply the example, and wait until its task is ready or, on a host without cgroups, fits no node."""
-    cli.output("workload", "apply", "-f", LIMITS_EXAMPLE)
-    features = set(cli.json("node", "get", "agent-1")["info"]["capabilities"])
-    has_cgroups = features >= {"limit-cpu", "limit-memory", "limit-pids"}
-    if has_cgroups:
-        cluster.until(lambda: cli.json("workload", "get", "limits")["summary"]["ready"], "the task is ready")
-    else:
-        cluster.until(lambda: "limit cpu" in cli("workload", "explain", "limits").out, "the nodes are rejected")
+def scrape_metrics(cluster: LocalCluster) -> dict[str, Any]:
+    families = text_string_to_metric_families(cluster.metrics_text(COORDINATOR))
     return {
-        "has_cgroups": has_cgroups,
-        "spec": cli.json("workload", "get", "limits")["record"]["spec"],
-        "exec": cli("workload", "exec", "limits", "--", *INSIDE),
+        sample.name: {"type": family.type, "labels": sorted(sample.labels)}
+        for family in families
+        for sample in family.samples
     }
 
 
-def explain(cli: CommandLine, name: str) -> Answer | None:
-    answer = cli("workload", "explain", name)
-    return answer if "agent" in answer.out else None
+def test_the_old_cli_prints_the_same_json_for_the_new_coordinator(outputs: Outputs) -> None:
+    assert_only(breaks_of_answer(outputs.commands, outputs.old_cli_commands))
 
 
-def breaks_of(before: Mapping[str, Recorded], after: Answers) -> Iterator[str]:
-    for words in after.keys() - before.keys():
-        yield f"`{words}` is not recorded: see recorded_answers.py"
-    for words, old in before.items():
-        new = after[words]
-        if old.code != new.code and words != OF_RELEASES:
-            yield f"`{words}` ended with {old.code}, now {new.code}: {new.errors}"
-        else:
-            found = breaks_of_answer(old.json, new.json, passing=words.startswith((*MOMENTARY, OF_RELEASES)))
-            yield from (f"`{words}`: {line}" for line in found)
+def test_the_new_cli_prints_the_same_json(outputs: Outputs) -> None:
+    assert_only(breaks_of_answer(outputs.commands, outputs.new_cli_commands))
 
 
-def none_of(breaks: Iterable[str]) -> None:
-    """Fail with a line for every break."""
-    if found := list(breaks):
-        pytest.fail("\n".join(["what programs rely on has changed:", *found[:TOLD_MAX]]), pytrace=False)
+def test_http_responses_have_the_same_status_and_fields(outputs: Outputs) -> None:
+    assert_only(breaks_of_answer(*outputs.http))
 
 
-def test_the_old_command_line_is_answered_as_before(both: Both) -> None:
-    none_of(breaks_of(both.before.commands, both.to_old.commands))
-
-
-def test_the_old_command_line_changes_every_example_as_before(both: Both) -> None:
-    none_of(breaks_of(both.before.changes, both.to_old.changes))
-
-
-def test_todays_command_line_answers_as_the_old_one_did(both: Both) -> None:
-    none_of(breaks_of(both.before.commands, both.to_new.commands))
-
-
-def test_todays_command_line_changes_every_example_as_the_old_one_did(both: Both) -> None:
-    none_of(breaks_of(both.before.changes, both.to_new.changes))
-
-
-def test_http_answers_have_the_same_status_and_fields(both: Both) -> None:
-    none_of(breaks_of_answer(both.before.http, both.to_new.http, passing=True))
-
-
-def test_every_old_path_parameter_and_schema_is_in_the_document(both: Both, released: Path) -> None:
-    document = ask_release(released, DOCUMENT)
-    assert len(document["paths"]) > 50
-    none_of(breaks_of_shape(without_words(document), without_words(both.to_new.document)))
-
-
-DOCUMENT = "import runpy; runpy.run_module('cloudless.coordinator.httpapi.openapi', run_name='__main__')"
-"""Prints the document that coordinators serve."""
-
-
-def without_words(value: Any) -> Any:
-    """Return a document without its descriptions, which may be reworded."""
-    if isinstance(value, dict):
-        return {key: without_words(one) for key, one in value.items() if key != "description"}
-    return [without_words(one) for one in value] if isinstance(value, list) else value
-
-
-def test_a_task_is_kept_off_an_old_agent_that_would_overlook_a_field_and_it_is_said_why(both: Both) -> None:
-    assert "cannot read newer manifest fields (this feature requires a newer agent)" in both.newer.out
-
-
-def test_the_doctor_names_the_old_agents_that_leave_defaults_out(both: Both) -> None:
-    (found,) = [one for one in both.doctor.json["findings"] if one["code"] == "defaults-left-out"]
-    assert found["evidence"] == ["agent-1: 0.1.0", "agent-2: 0.1.0"]
-
-
-def test_the_old_command_line_sets_limits_and_the_task_runs_only_with_cgroups(both: Both) -> None:
-    assert both.limits["spec"]["limits"] == {"cpuMillicores": 500, "memoryMb": 64, "pids": 32}
-    assert both.limits["exec"].out == ("limits\n" if both.limits["has_cgroups"] else "")
-
-
-def test_every_old_metric_is_scraped_with_its_labels(both: Both) -> None:
-    none_of(breaks_of_shape(both.before.metrics, both.to_new.metrics))
+def test_every_metric_of_a_coordinator_has_the_same_type_and_labels(outputs: Outputs) -> None:
+    assert_only(breaks_of_shape(*outputs.metrics))
 
 
 # --- without a cluster ---
@@ -230,22 +197,72 @@ for module in pkgutil.walk_packages(cloudless.rpc.__path__, "cloudless.rpc."):
             found.setdefault(file.package + " " + kind, {}).update(told.get(kind, {}))
 print(json.dumps(found))
 """
+DOCUMENT = "import runpy; runpy.run_module('cloudless.coordinator.httpapi.openapi', run_name='__main__')"
 
 
-def test_every_old_command_is_known_by_every_word_for_it_with_all_its_options(released: Path) -> None:
+def read_reference(page: str) -> str:
+    return read_file(LATEST_RELEASE, f"docs/reference/{page}")
+
+
+def select_documented(commands: dict[str, Any]) -> dict[str, Any]:
+    """Drop the commands and options that the reference pages do not mention."""
+    reference = read_reference("commands.md")
+    headings = {"", *re.findall(r"^#+ (.+)$", reference, re.MULTILINE)}
+    options = set(re.findall(r"(?<![\w-])--?\w[\w-]*", reference + read_reference("command-line.md")))
+
+    def is_documented(words: str) -> bool:
+        group, _, verb = words.rpartition(" ")
+        return words in headings or (verb in DOCUMENTED_ALIASES and group in headings)
+
+    return {
+        words: {name: value for name, value in parameters.items() if name in options or not name.startswith("-")}
+        for words, parameters in commands.items()
+        if is_documented(words)
+    }
+
+
+def drop_descriptions(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: drop_descriptions(item) for key, item in value.items() if key != "description"}
+    return [drop_descriptions(item) for item in value] if isinstance(value, list) else value
+
+
+def test_every_documented_command_has_all_its_options(released: Path) -> None:
     path = str(Path(__file__).with_name("broken_promises.py"))
-    known = ask_release(released, COMMANDS.format(path=path))
-    assert {"cluster hygiene", "cluster found", "wl ls", "wl rm"} <= known.keys()
-    none_of(breaks_of_commands(known, program))
+    documented = select_documented(ask_release(released, COMMANDS.format(path=path)))
+    assert {"cluster upgrade", "workload ls", "compose up"} <= documented.keys()
+    assert_only(breaks_of_commands(documented, program), COMMAND_BREAKS)
 
 
-def test_every_old_setting_is_accepted(released: Path) -> None:
+@pytest.mark.usefixtures("released")
+def test_the_python_api_has_only_gained_names_and_optional_arguments() -> None:
+    released_api = read_file(LATEST_RELEASE, "tests/architecture/public_api.txt").splitlines()
+    assert_only(breaks_of_python_api(released_api, describe_public_api()))
+
+
+@pytest.mark.usefixtures("released")
+def test_every_documented_finding_still_exists() -> None:
+    def list_findings(page: str) -> set[str]:
+        return set(re.findall(r"^(?:\| |#+ )`?([a-z]+(?:-[a-z]+)*)`?(?: \||$)", page, re.MULTILINE))
+
+    released_findings = list_findings(read_reference("doctor.md"))
+    assert "version-skew" in released_findings
+    assert_only(released_findings - KINDS.keys(), FINDING_BREAKS)
+
+
+def test_every_setting_is_accepted(released: Path) -> None:
     names = ask_release(released, SETTINGS)
     assert len(names) > 50
     assert not find_unknown_settings(dict.fromkeys(names, "1"))
 
 
-def test_every_old_method_message_field_and_enum_value_is_what_it_was(released: Path) -> None:
+def test_every_http_path_parameter_and_schema_is_unchanged(released: Path) -> None:
+    before, after = (drop_descriptions(ask_release(tree, DOCUMENT)) for tree in (released, ROOT))
+    assert len(before["paths"]) > 50
+    assert_only(breaks_of_shape(before, after))
+
+
+def test_every_method_message_field_and_enum_value_is_unchanged(released: Path) -> None:
     before = ask_release(released, MESSAGES)
     assert len(before["cloudless.rpc.v1 messageType"]) > 100
-    none_of(breaks_of_shape(before, ask_release(ROOT, MESSAGES)))
+    assert_only(breaks_of_shape(before, ask_release(ROOT, MESSAGES)))

@@ -30,10 +30,24 @@ def run(user, *words, stdin=""):
 
 
 def upgrade(cluster, user):
+    """Restart one process at a time with the current code, and finish the upgrade."""
     for name in PROCESSES:
         cluster.stop(name)
         cluster.processes[name].tree = ROOT
         cluster.start(name)
+    _finish_upgrade(cluster, user)
+
+
+def upgrade_stopped(cluster, user):
+    """Stop all processes, start them with the current code, and finish the upgrade. The containers keep running."""
+    cluster.stop(*reversed(PROCESSES))
+    for name in PROCESSES:
+        cluster.processes[name].tree = ROOT
+    cluster.start(*PROCESSES)
+    _finish_upgrade(cluster, user)
+
+
+def _finish_upgrade(cluster, user):
     cluster.wait_ready()
     wait_for_docker(cluster)
 

@@ -61,9 +61,9 @@ A file that an application has not flushed can be empty after the power cut. Syn
 such an upload, so the client skips that record. On one host, the cut can damage the append-only file of Redis in
 `django`, and the step then applies the [repair](../guides/recovery.md#redis-does-not-start-after-a-power-cut).
 
-The row `upgrade` deploys RabbitMQ without `hostname` on cloudless 0.12. The upgrade and the next `up` must not restart
-it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on 0.12, and `old-backups`
-recovers from that release's backups and key.
+The row `upgrade` deploys RabbitMQ without `hostname` on the latest release. The upgrade and the next `up` must not
+restart it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on that release.
+`old-backups` recovers from the backups and the key of cloudless 0.12.
 """
 
 

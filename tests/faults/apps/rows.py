@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from tests.integration.earlier_release import LATEST_RELEASE
+
 STEPS = ("up", "protect", "crash", "release", "power-cut", "restore", "total-loss")
 _GROUPS = {
     "backends": ("rabbitmq", "mongodb", "mosquitto"),
@@ -30,8 +32,8 @@ class Row:
 ROWS = (
     *(Row(f"{name}-{count}", examples, count) for count in (3, 1) for name, examples in _GROUPS.items()),
     *(Row(f"folders-{count}", ("wordpress-folders",), count, (*STEPS[:4], "typo", *STEPS[4:])) for count in (3, 1)),
-    Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), installed_release="0.12.0"),
-    Row("lost-key", ("node-red",), 1, ("up", "protect", "login", "upgrade", "new-key", "total-loss"), "0.12.0"),
+    Row("upgrade", ("rabbitmq",), 3, ("up", "upgrade", "protect", "power-cut"), LATEST_RELEASE),
+    Row("lost-key", ("node-red",), 1, ("up", "protect", "login", "upgrade", "new-key", "total-loss"), LATEST_RELEASE),
     Row("old-backups", ("node-red",), 1, ("up", "protect", "total-loss"), "0.12.0"),
     Row("leaked-key", ("django",), 3, ("up", "protect", "login", "leaked-key", "total-loss")),
     *(Row(f"{name}-git", examples, 1, ("up", "checkouts")) for name, examples in _GROUPS.items()),

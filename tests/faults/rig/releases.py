@@ -18,7 +18,6 @@ from pathlib import Path
 import cloudless
 from cloudless.core.versions import level_of, parse_version
 from tests.architecture.tree import ROOT
-from tests.integration.cluster import Loopback
 from tests.integration.earlier_release import unpack
 
 ORIGIN = "applied-by-a-later-release"
@@ -38,15 +37,6 @@ class Release:
 
 
 THIS = Release(cloudless.__version__, ROOT)
-
-
-class NamedAsBefore(Loopback):
-    """Gives coordinators the file that they are founded with by the setting's old name, too: 0.1 knows no other."""
-
-    def command_at(self, name: str, argv: list[str]) -> list[str]:
-        renamed = 'export CLOUDLESS_FOUNDING_FILE="$CLOUDLESS_BOOTSTRAP_FILE"; unset CLOUDLESS_BOOTSTRAP_FILE'
-        script = f'if [ -n "$CLOUDLESS_BOOTSTRAP_FILE" ]; then {renamed}; fi; exec "$@"'
-        return ["sh", "-c", script, "sh", *argv]
 
 
 def unpack_release(folder: Path, version: str) -> Release:

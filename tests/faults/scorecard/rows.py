@@ -36,11 +36,12 @@ from tests.faults.scorecard.shop import (
     start_slowly,
 )
 from tests.faults.scorecard.upgrade import Upgrade
+from tests.integration.earlier_release import LATEST_RELEASE
 
 _CRASH = Release("crash", cause="PAYMENT_KEY is not set")
 _UPLOADS = {"customize": add_uploads_volume, "outage_limit_s": 30}
 _HOST_FAULT = {"customize": add_protected_volumes, "outage_limit_s": 90}
-_UPGRADE = {"customize": add_protected_volumes, "installed_release": "0.11.0"}
+_UPGRADE = {"customize": add_protected_volumes, "installed_release": LATEST_RELEASE}
 
 INCIDENT_ROWS = (
     Row("slow-start", "A good release needs 20 seconds to start", Release("slow-start")),
@@ -159,7 +160,7 @@ INCIDENT_ROWS = (
         add_protected_volumes,
         outage_limit_s=math.inf,
     ),
-    Row("upgrade", "`upgrade --finish` upgrades a cluster from 0.11", Upgrade(), **_UPGRADE),
+    Row("upgrade", "`upgrade --finish` upgrades a cluster of the latest release", Upgrade(), **_UPGRADE),
     Row(
         "upgrade-interrupted",
         "The upgrade is interrupted three times and repeated",
@@ -174,17 +175,17 @@ INCIDENT_ROWS = (
     ),
     Row(
         "upgrade-programs",
-        "An upgrade from 0.12 also replaces etcd and Caddy",
+        "An upgrade also replaces etcd and Caddy",
         ProgramUpgrade(),
         add_protected_volumes,
-        installed_release="0.12.0",
+        installed_release=LATEST_RELEASE,
     ),
     Row(
         "python-removed",
         "All hosts lose their Python, and `upgrade` repairs them",
         PythonRemoval(),
         add_protected_volumes,
-        installed_release="0.12.0",
+        installed_release=LATEST_RELEASE,
         outage_limit_s=math.inf,
     ),
 )

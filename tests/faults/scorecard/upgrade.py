@@ -1,4 +1,4 @@
-"""The incident of upgrading a cluster of an earlier release with `cloudless upgrade`."""
+"""The incident of upgrading a cluster of the latest release with `cloudless upgrade`."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ _PHASES = {
 }
 """For each phase, a command whose output changes when the phase begins on a host."""
 _DROP_SSH_CONNECTIONS = 'pkill -KILL --parent "$(systemctl show -p MainPID --value ssh)"'
-_CRASH_NEW_AGENT = """
+_CRASH_NEW_AGENT = f"""
 mkdir -p /run/fault /run/systemd/system/cloudless-agent.service.d
 cat >/run/fault/sitecustomize.py <<END
-import os, sys
-if "/environments/" in sys.prefix and "--supervised" in sys.orig_argv:
+import glob, os, sys
+is_new = glob.glob(sys.prefix + "/lib/python*/site-packages/cloudless-{__version__}.dist-info")
+if is_new and "--supervised" in sys.orig_argv:
     os._exit(1)
 END
 cat >/run/systemd/system/cloudless-agent.service.d/fault.conf <<END

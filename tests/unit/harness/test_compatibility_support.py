@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from tests.integration.broken_promises import breaks_of_answer, breaks_of_python_api
 from tests.integration.earlier_release import unpack
 from tests.integration.stored_state import find_losses
 
@@ -55,3 +56,23 @@ def test_a_full_clone_without_the_commit_fails(tmp_path, other_repository):
 def test_missing_and_changed_values_are_losses_but_additions_and_volatile_fields_are_not(after, losses):
     before = [{"name": "a", "size": 1, "tags": ["x"], "pid": 1}]
     assert find_losses({"list": before}, {"list": after}) == losses
+
+
+def test_missing_keys_and_other_types_break_an_answer_but_other_values_do_not():
+    old = [{"name": "a", "size": 1, "tags": []}]
+    assert not list(breaks_of_answer(old, [{"other": 1}, {"name": "b", "size": 2, "tags": ["x"], "added": 1}]))
+    assert list(breaks_of_answer(old, [{"name": "a", "size": "1"}])) == ["[].size was 1, is '1'", "[].tags is gone"]
+
+
+@pytest.mark.parametrize(
+    ("parameters", "is_break"),
+    [
+        ("name: str, *, force: bool = False, wait: bool = True", False),
+        ("name: str, *, force: bool, wait: bool = True", True),
+        ("name: str, *, wait: bool = False", True),
+        ("name: str", True),
+    ],
+)
+def test_a_function_of_the_python_api_may_gain_only_optional_keyword_arguments(parameters, is_break):
+    old = ["Images: async delete(name: str, *, wait: bool = True) -> None"]
+    assert any(breaks_of_python_api(old, [f"Images: async delete({parameters}) -> None"])) is is_break
