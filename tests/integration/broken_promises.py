@@ -12,7 +12,8 @@ from typing import Any
 
 import click
 
-DOCUMENTED_ALIASES = ("ls", "inspect", "rm", "describe")
+DOCUMENTED_ALIASES = {"ls": ("list",), "inspect": ("get",), "rm": ("delete", "remove", "revoke"), "describe": ("get",)}
+"""The commands for which each alias can be written."""
 _FUNCTION = re.compile(r"(?P<owner>\w+: )?(?P<definition>(async )?(?P<name>\w+)\(.*\) -> .*)")
 
 

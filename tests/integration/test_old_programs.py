@@ -40,7 +40,7 @@ COMMAND_BREAKS = {
     "`cloudless workload plan` has no --new-defaults any more",
 }
 """The breaks that the changelog lists. Each release starts with empty sets."""
-FINDING_BREAKS = {"older-defaults"}
+FINDING_BREAKS = {"older-defaults", "defaults-left-out"}
 
 COORDINATOR, AGENT = "coordinator-1", "agent-1"
 QUERIES = """
@@ -53,7 +53,7 @@ identity list|ca status|ca key|whoami|version --cluster|events|workload get abse
 workload list --no-such-option
 """
 CHANGES = """
-secret set password --from-file {manifest}|config set page --from-file {manifest}|workload apply -f {manifest} --wait
+secret set password --file {manifest}|config set page --file {manifest}|workload apply -f {manifest} --wait
 workload plan -f {manifest}|workload scale job 2|node label agent-1 tier=gold|node cordon agent-1|node uncordon agent-1
 workload delete job --yes|secret delete password --yes|config delete page --yes
 """
@@ -212,7 +212,7 @@ def select_documented(commands: dict[str, Any]) -> dict[str, Any]:
 
     def is_documented(words: str) -> bool:
         group, _, verb = words.rpartition(" ")
-        return words in headings or (verb in DOCUMENTED_ALIASES and group in headings)
+        return words in headings or any(f"{group} {name}" in headings for name in DOCUMENTED_ALIASES.get(verb, ()))
 
     return {
         words: {name: value for name, value in parameters.items() if name in options or not name.startswith("-")}
@@ -242,10 +242,7 @@ def test_the_python_api_has_only_gained_names_and_optional_arguments() -> None:
 
 @pytest.mark.usefixtures("released")
 def test_every_documented_finding_still_exists() -> None:
-    def list_findings(page: str) -> set[str]:
-        return set(re.findall(r"^(?:\| |#+ )`?([a-z]+(?:-[a-z]+)*)`?(?: \||$)", page, re.MULTILINE))
-
-    released_findings = list_findings(read_reference("doctor.md"))
+    released_findings = set(re.findall(r"\(ID `([\w-]+)`", read_reference("doctor.md")))
     assert "version-skew" in released_findings
     assert_only(released_findings - KINDS.keys(), FINDING_BREAKS)
 

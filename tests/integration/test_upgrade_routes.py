@@ -2,20 +2,19 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
 from cloudless import __version__
-from cloudless.client.transport.level_guard import LevelGuard
 from cloudless.core.model.node_condition import AGENT_TOO_OLD
 from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, UPGRADE_ROUTE, level_of
 from cloudless.errors import VersionRefused, outcome_of
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
-from tests.integration.cluster_spec import ClusterSpec, declare_cluster, start_cluster
+from tests.integration.cluster_spec import ClusterSpec, declare_cluster
 from tests.integration.earlier_release import COMMITS, LATEST_RELEASE, feature_level_of, unpack_shared
+from tests.integration.upgrade_steps import start_on_release
 
 pytestmark = pytest.mark.integration
 
@@ -34,10 +33,7 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def cluster(tmp_path: Path, old: Path) -> Iterator[LocalCluster]:
     """Three coordinators and an agent of the old release, which runs one task of the workload `web`."""
     with declare_cluster(ClusterSpec(agents=(AGENT,), tls=True), tmp_path) as cluster:
-        for process in cluster.processes.values():
-            process.tree = old
-        with patch.object(LevelGuard, "check"):  # The test harness signs in with the current client.
-            start_cluster(cluster)
+        start_on_release(cluster, old)
         (tmp_path / "web.yaml").write_text(manifest_of("web"))
         must(run_cli(cluster, "workload", "apply", "-f", tmp_path / "web.yaml", "--wait", tree=old))
         yield cluster

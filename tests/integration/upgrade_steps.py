@@ -3,7 +3,9 @@
 import subprocess
 from contextlib import contextmanager
 from dataclasses import replace
+from unittest.mock import patch
 
+from cloudless.client.transport.level_guard import LevelGuard
 from tests.architecture.tree import ROOT
 from tests.integration.cluster_spec import declare_cluster, start_cluster, wait_for_docker
 from tests.integration.compose_shell import COMPOSE_CLUSTER, TIMEOUT_S
@@ -15,10 +17,15 @@ PROCESSES = ("coordinator-1", "agent-1")
 def start_old_cluster(tmp_path_factory, docker_daemon, old_release):
     spec = replace(COMPOSE_CLUSTER, agents=("agent-1",))
     with declare_cluster(spec, tmp_path_factory.mktemp("upgrade"), docker_daemon) as cluster:
-        for process in cluster.processes.values():
-            process.tree = old_release
-        start_cluster(cluster)
+        start_on_release(cluster, old_release)
         yield cluster
+
+
+def start_on_release(cluster, tree):
+    for process in cluster.processes.values():
+        process.tree = tree
+    with patch.object(LevelGuard, "check"):  # The harness signs in with the current client, which refuses old clusters.
+        start_cluster(cluster)
 
 
 def run(user, *words, stdin=""):
