@@ -2,13 +2,17 @@
 
 import itertools
 import os
+from contextlib import nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.host import volume_files
 from cloudless.adapters.host.volume_files import VolumeTree
+from cloudless.agent.backups.export import stream_archive
 from cloudless.agent.state.folder_sync import SyncState, copy_sync_state, read_sync_state, sync_folder
+from cloudless.rpc.v1.agent_backup_pb2 import ArchiveVolumeRequest
 from tests.unit.agent.folder_sync_fixtures import V1, V2, bring, index_of, read
 
 pytestmark = pytest.mark.any_user
@@ -165,6 +169,20 @@ def test_a_generated_file_survives_a_checkout_without_it_and_still_receives_edit
         for other in ({"a": "1"}, {}):
             bring(volume, other)
             assert read(volume) == files | other
+
+
+async def test_an_export_reports_the_applied_version(volume):
+    sync_folder(volume, SyncState("v2", 20, index_of({})), lambda entry: [])
+    captured = SimpleNamespace(freeze_s=0, volumes={"id": SimpleNamespace(path=volume.parent, size_bytes=0)})
+    capture = SimpleNamespace(copy=lambda *_: nullcontext(captured))
+    request = ArchiveVolumeRequest(volume_id="id", volume_name="files")
+    first, *_ = [response async for response in stream_archive(capture, request)]
+    assert (first.summary.folder.digest, first.summary.folder.since_ms) == ("v2", 20)
+
+
+def test_a_state_file_without_the_optional_lists_is_read(volume):
+    volume.with_name("folder.json").write_text('{"digest": "v1", "since_ms": 1, "index": [], "begun": [[]]}')
+    assert read_sync_state(volume) == SyncState("v1", 1, (), ((),))
 
 
 def test_a_converted_volume_does_not_get_the_local_database_of_the_old_version(volume, tmp_path):
