@@ -47,14 +47,8 @@ class Seeds(Protocol):
 
 
 def parse_coordinator_list(message: agent_pb2.Welcome | agent_pb2.CoordinatorList) -> dict[str, str]:
-    """Return the coordinator addresses in a message, keyed by coordinator ID.
-
-    Older coordinators send only addresses, in which case each address is also used as the ID.
-    """
-    if message.coordinators:
-        return {coordinator.id: coordinator.address for coordinator in message.coordinators if coordinator.id}
-    addresses = message.coordinator_addresses if isinstance(message, agent_pb2.Welcome) else message.addresses
-    return {address: address for address in addresses if address}
+    """Return the coordinator addresses in a message, keyed by coordinator ID."""
+    return {coordinator.id: coordinator.address for coordinator in message.coordinators if coordinator.id}
 
 
 class AddressBook:

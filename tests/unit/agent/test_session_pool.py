@@ -420,19 +420,6 @@ async def test_coordinators_of_another_cluster_are_rejected_whichever_side_detec
 
 
 @virtually
-async def test_an_earlier_versions_list_without_ids_is_followed_too() -> None:
-    world = World(dict(AT), {})
-    links, gate = linking(world, FixedSeeds(["a:1"]))
-    async with running(links.run()):
-        await eventually(lambda: links.primary is not None)
-        plain = pb.CoordinatorList(addresses=["a:1", "b:1"])
-        for stream in world.streams:
-            stream.queue.put_nowait(pb.CoordinatorMessage(coordinators=plain))
-        await eventually(lambda: both_up(links))
-    assert [one.address for one in gate.head.coordinators] == ["a:1", "b:1"]
-
-
-@virtually
 async def test_with_a_primary_a_dead_coordinator_is_tried_ever_more_seldom_and_found_soon_once_needed() -> None:
     """Thousands that knock every second would keep a slow one slow."""
     world = World({"a:1": "c1"}, {})

@@ -29,14 +29,6 @@ class ContainerIdFiles:
         """Return the path of a task's start gate (`lifecycle.start_gates`). The watchdog derives the same path."""
         return self.directory / f"{task_id}.gate"
 
-    def migrate(self) -> None:
-        """Copy the files that releases before 0.13 wrote to the disk. Their watchdog may still read the originals."""
-        with suppress(OSError, ValueError):
-            for path in self.disk_directory.iterdir():
-                copy = self.directory / path.name
-                if not copy.exists() or copy.stat().st_mtime < path.stat().st_mtime:
-                    self.write(path.name, path.read_text())
-
     def write(self, task_id: str, container_id: str, *, is_required: bool = False) -> None:
         """Raise OSError if an earlier ID remains, or if a required ID cannot be written."""
         if self._is_recorded(task_id, container_id):
