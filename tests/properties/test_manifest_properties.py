@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.core.manifest import parse_manifest, parse_manifests, to_manifest
+from cloudless.core.manifest.defaults import fill_defaults, find_omitted_defaults
 from cloudless.core.manifest.serialization import write_spec
 from cloudless.core.manifest.spec import read_spec
 from cloudless.core.manifest.unsupported_fields import reject_unsupported
@@ -414,7 +415,7 @@ def test_a_specification_written_as_manifest_reads_back_the_same(spec: WorkloadS
         load_documents(yaml.dump(written, Dumper=yaml.CSafeDumper))[0],
     ):
         problems = FieldViolations()
-        assert read_spec(Fields(decoded, "spec", problems)) == spec
+        assert fill_defaults(read_spec(Fields(decoded, "spec", problems)), find_omitted_defaults(decoded)) == spec
         assert problems.found() == ()
 
 
@@ -432,4 +433,5 @@ def test_a_record_written_as_manifest_reads_back_the_same_or_is_refused_for_what
         assert tuple(refused.value.problems) == problems.found()
     else:
         parsed = parse_manifest(to_manifest(record))
-        assert (parsed.namespace, parsed.name, parsed.labels, parsed.spec) == (namespace, name, labels, spec)
+        assert (parsed.namespace, parsed.name, parsed.labels) == (namespace, name, labels)
+        assert fill_defaults(parsed.spec, parsed.left_open) == spec

@@ -14,7 +14,7 @@ from cloudless.core.compose.console_edits import find_overwritten_edits
 from cloudless.core.compose_labels import EDITS_ANNOTATION, PROJECT_LABEL
 from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
-from cloudless.core.network.external_access.change_warnings import diff_defaults, list_interruption_warnings
+from cloudless.core.network.external_access.change_warnings import diff_network_defaults, list_interruption_warnings
 from cloudless.core.orchestration import SpecChange, predict_actions
 from cloudless.core.orchestration.start_first.interruptions import describe_hold, predict_interruption
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
@@ -140,7 +140,7 @@ def _to_diagnosis(diagnosis: Diagnosis) -> pb.SlotDiagnosis:
 def _diff(item: ManifestChange) -> tuple[tuple[str, str, str], ...]:
     """Return the fields that the manifest changes, as (path, old value, new value)."""
     before, after = item.existing.record if item.existing else None, item.change.record
-    default_changes = diff_defaults(after.spec, before.defaults_level, after.defaults_level) if before else ()
+    default_changes = diff_network_defaults(before, after) if before else ()
     return diff_values(before.spec if before else None, after.spec) + default_changes
 
 

@@ -74,7 +74,7 @@ def diff_fields(before: WorkloadSpec, after: WorkloadSpec) -> tuple[str, ...]:
     return tuple(path for path, write in table if write(before) != write(after))
 
 
-def diff_values(before: WorkloadSpec | None, after: WorkloadSpec, level: str = "") -> tuple[tuple[str, str, str], ...]:
+def diff_values(before: WorkloadSpec | None, after: WorkloadSpec) -> tuple[tuple[str, str, str], ...]:
     """Compare two workload specs and return the path, old value and new value of each changed field. All three are
     strings.
 

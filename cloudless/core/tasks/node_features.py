@@ -25,7 +25,6 @@ GPUS, CONTAINER_GPUS = "give-gpus", "give-containers-gpus"
 MOVE_VOLUMES = "move-volumes"
 PROTECT_VOLUMES = "protect-volumes"
 RETAIN_VOLUMES = "retain-deleted-volumes"
-KEEP_VOLUMES = "keep-volumes"
 BLOCK_EGRESS = "block-egress"
 """Supported by every node that is not in plain mode. Agents do not report this feature."""
 START = "start-tasks"
@@ -45,8 +44,6 @@ CAPABILITIES_FOR_0_14_COORDINATORS = (
     "service-map",
 )
 """Every agent reports these, because a 0.14 coordinator tests for them. Delete this constant in release 0.16."""
-FIELD_FEATURES = (*CAPABILITIES_FOR_0_14_COORDINATORS[:-3], NEWEST_FIELDS)
-
 
 _BETWEEN_LABELS = re.compile(r",|\s+(?=[^\s,=]+\s*=)")
 
