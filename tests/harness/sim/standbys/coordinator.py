@@ -49,7 +49,7 @@ class StandbyCoordinator(CoordinatorLife):
     ) -> None:
         super().__init__(own_id, life, world, clock, seed)
         # The service map would only slow down the run, and assignments wait for the map of a subscribed session.
-        self.sessions.maps.subscribe = lambda session, agent_map: None
+        self.sessions.maps.subscribe = lambda session, agent_map: None  # type: ignore[method-assign]
         self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"), coverage)
         self._standbys = StandbyController(self.replica, self.heartbeats, self._storage, clock)
         context: Any = SimpleNamespace(access=self.access, dialer=None)
