@@ -72,9 +72,6 @@ class LogRetention(LogHooks):
         with suppress(OSError):  # the first copy tries again and logs the error
             await self._write(lambda _: self.archive.create(upgraded=False))
 
-    def set_feature_level(self, level: str) -> None:
-        pass
-
     def after_step(self, task: LocalTask) -> None:
         if task.id not in self._latest_copied:
             self._latest_copied[task.id] = 0

@@ -46,7 +46,6 @@ class RouteSampler:
         log: RequestLog,
         list_routes: Callable[[], Sequence[ServedRoute]],
         is_logging: Callable[[], bool],
-        has_details: Callable[[], bool] = lambda: True,
         get_addresses: Callable[[], TaskAddresses] = TaskAddresses,
     ) -> None:
         self.on_responses: Callable[[Mapping[str, Responses]], None] = lambda responses: None
@@ -56,7 +55,6 @@ class RouteSampler:
         self._log = log
         self._list_routes = list_routes
         self._is_logging = is_logging
-        self._has_details = has_details
         self._get_addresses = get_addresses
         self._routes: dict[str, ServedRoute] = {}
         self._counts: defaultdict[str, RouteCounts] = defaultdict(RouteCounts)
@@ -65,7 +63,6 @@ class RouteSampler:
         self._saved_context: object = None
         self._has_resumed = False
         self._has_gap = False
-        self._lacks_times = False
         self._polling: asyncio.Task[None] | None = None
 
     async def poll(self) -> None:
@@ -80,16 +77,15 @@ class RouteSampler:
         """Return what `poll` has counted since the previous sample."""
         counts, self._counts = self._counts, defaultdict(RouteCounts)
         is_known = is_whole_minute and not self._has_gap
-        has_times = is_known and not self._lacks_times
-        self._has_gap = self._lacks_times = False
+        self._has_gap = False
         values: dict[SeriesKey, float] = {}
         for served in self._list_routes():
             name, route_counts = get_route_name(served), counts[get_route_id(served)]
             for metric, count in ((REQUESTS, route_counts.requests), (ERRORS, route_counts.errors)):
                 values[SeriesKey(served.owner, name, metric)] = count if is_known else UNKNOWN
-            if self._has_details() and not served.route.redirect:
+            if self._is_logging() and not served.route.redirect:
                 for metric, count in zip(BUCKET_METRICS, route_counts.buckets, strict=True):
-                    values[SeriesKey(served.owner, name, metric)] = count if has_times else UNKNOWN
+                    values[SeriesKey(served.owner, name, metric)] = count if is_known else UNKNOWN
         return values
 
     async def _poll(self) -> None:
@@ -98,7 +94,6 @@ class RouteSampler:
             return
         if self._list_routes():
             self._has_gap |= not self._is_logging()
-            self._lacks_times |= not self._has_details()
         if not self._has_resumed:
             if not self._is_logging():
                 return
@@ -149,7 +144,7 @@ class RouteSampler:
 
     async def _deliver(self, batch: RequestBatch) -> None:
         lost = self._log.take_lost()
-        batch.lost += lost if self._has_details() or self._position is not None else []
+        batch.lost += lost if self._is_logging() or self._position is not None else []
         if not batch.position.time_ms and self._position is not None:
             batch.position = self._position
         elif batch.position.time_ms:

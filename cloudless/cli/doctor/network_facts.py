@@ -69,7 +69,7 @@ def _read_ports(workload: WorkloadRecord) -> Iterator[WorkloadPortFacts]:
             protocol=port.protocol.value,
             host_port=port.host_port,
             published=published.get(port.name, 0),
-            defaults_level=workload.defaults_level,
+            is_left_open=workload.has_open_ports,
         )
 
 

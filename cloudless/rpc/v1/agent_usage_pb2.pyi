@@ -39,7 +39,7 @@ class ReadRecordedUsageRequest(_message.Message):
 
     @_builtins.property
     def metrics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Default: CPU, memory, requests and errors. Agents before 0.14 ignore this field and `steps`."""
+        """The metrics to return."""
 
     def __init__(
         self,

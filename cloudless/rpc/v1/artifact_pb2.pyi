@@ -309,7 +309,7 @@ class FindImageLayersResponse(_message.Message):
     node_id: _builtins.str
     """The node that has the layers. Empty if no layer was found."""
     can_stage: _builtins.bool
-    """Whether the cluster supports StageImage and layers that are compressed with zstd. Since 0.12."""
+    """Always true: the client may use StageImage and compress layers with zstd."""
     @_builtins.property
     def layers(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredLayer]: ...
     def __init__(
@@ -366,9 +366,6 @@ class FindStoredLayersRequest(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     DIFF_IDS_FIELD_NUMBER: _builtins.int
-    WITHOUT_ZSTD_FIELD_NUMBER: _builtins.int
-    without_zstd: _builtins.bool
-    """Omit the zstd layers, because a node cannot load them. Since 0.12."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactRef]: ...
     @_builtins.property
@@ -378,11 +375,10 @@ class FindStoredLayersRequest(_message.Message):
         *,
         images: _abc.Iterable[Global___ArtifactRef] | None = ...,
         diff_ids: _abc.Iterable[_builtins.str] | None = ...,
-        without_zstd: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["diff_ids", b"diff_ids", "images", b"images", "without_zstd", b"without_zstd"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["diff_ids", b"diff_ids", "images", b"images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -264,7 +264,7 @@ class InspectCoordinatorResponse(_message.Message):
     """
     self_restart_reason: _builtins.str
     older_defaults: _builtins.int
-    """The number of workloads that use the defaults of an older feature level."""
+    """Always 0."""
     @_builtins.property
     def store(self) -> Global___StoreReport:
         """Absent if the etcd member does not respond. `store_error` then contains the error."""

@@ -225,7 +225,6 @@ class RequestOmission(_message.Message):
     kind: _builtins.str
     """- "unreachable": the node did not respond, or could not read its log.
     - "non-proxy-unreachable": a node without a proxy did not respond. It has requests only if it used to run one.
-    - "too-old": the node's agent has no request log, or the upgrade of the cluster is not finished.
     - "node-log-off": the node's proxy logs no requests.
     - "route-log-off": the route has turned its log off.
     - "gap": the node has dropped or removed requests of the namespace between `first_ms` and `last_ms`.

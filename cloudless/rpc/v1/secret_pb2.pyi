@@ -49,7 +49,7 @@ class SetSecretRequest(_message.Message):
     from_compose: _builtins.bool
     """The value comes from the files of a Compose project, so a project rollback may restore the value that it replaces."""
     if_absent: _builtins.bool
-    """Reject the request if the secret already exists. Coordinators before 0.11 do not support this field."""
+    """Reject the request if the secret already exists."""
     pending: _builtins.bool
     """If the secret exists, store the value without making it the newest version. See Upload. Since 0.14."""
     @_builtins.property
@@ -557,7 +557,7 @@ class SetConfigRequest(_message.Message):
     pending: _builtins.bool
     """As in SetSecretRequest."""
     if_absent: _builtins.bool
-    """Reject the request if the config already exists. Coordinators before 0.14 do not support this field."""
+    """Reject the request if the config already exists."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(

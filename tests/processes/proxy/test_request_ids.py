@@ -1,6 +1,7 @@
 """`X-Request-Id` in requests, responses and error pages of a real Caddy, whose log is off."""
 
 import asyncio
+from dataclasses import replace
 from uuid import UUID
 
 import aiohttp
@@ -32,6 +33,8 @@ async def test_the_ids_of_clients_applications_and_routes_are_kept(node):
     def path(prefix, value):
         return route("app.test", prefix, request_headers={HEADER: value}, response_headers={HEADER: value})
 
+    node.settings = replace(node.settings, proxy_request_log=False)
+    await node.start_agent()
     routes = (route("app.test"), path("/fixed", "fixed"), path("/removed", ""))
     own = service("own", [await node.start_task(handler=set_id)], route("app.test", "/own"))
     await node.apply(service("web", [await node.start_task()], *routes), own)

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
+from cloudless import __version__
 from cloudless.cli.doctor import host_facts
 from cloudless.cli.main import cli
 from cloudless.cli.output.problem_views import format_problems
@@ -84,7 +85,7 @@ def served():
                 await cluster.put(event.key, event.record)
             await cluster.replica.linearize(timeout_s=1)
             access, monitor = build_access(cluster), ProblemMonitor(cluster.replica, CLOCK, lambda: shop.observed)
-            status = ClusterHandlers(access, SimpleNamespace(), MEMBERS, PEERS, CLOCK, "0.5.0", QUOTA, monitor)
+            status = ClusterHandlers(access, SimpleNamespace(), MEMBERS, PEERS, CLOCK, __version__, QUOTA, monitor)
             nodes, workloads = NodeHandlers(access, lambda _: None, monitor), WorkloadHandlers(access, problems=monitor)
             statuses = {
                 namespace: await status.GetStatus(cluster_pb2.GetStatusRequest(namespace=namespace), CONTEXT)

@@ -34,7 +34,7 @@ ADVICE = {
     "the cluster recovers automatically": "leader-flapping restarted-itself fragmented",
     "affects only a joining host": "member-unstarted learner-stuck node-taken",
     "concerns versions": """version-skew upgrade-unfinished etcd-refused etcd-degraded etcd-old
-        agents-ahead release-old""",
+        agents-ahead release-old level-unsupported""",
     "describes the user's configuration": """nodes-unbalanced
         even-voters volumes-unprotected single-point-of-failure nodes-cordoned
         host-port-conflict plain-mode plain-mode-local task-traffic-unencrypted ports-left-open ports-fixed

@@ -41,7 +41,7 @@ from cloudless.agent.network.server_outages import ServerHealth
 from cloudless.core.model import NodeCondition
 from cloudless.core.network.proxy.caddy_config_snippets import Json, ProxyPorts
 from cloudless.core.network.proxy.config import HANDOVER_S, build_apps
-from cloudless.core.network.proxy.served_routes import Item, RequestLogging, find_console_host, find_request_logging
+from cloudless.core.network.proxy.served_routes import Item, find_console_host, find_request_logging
 from cloudless.errors import HostNotReady
 
 STOP_GRACE_S = 5.0
@@ -82,10 +82,6 @@ class Supervisor:
     @property
     def is_logging_requests(self) -> bool:
         return self._caddy is not None and find_request_logging(self.loaded) is not None
-
-    @property
-    def is_logging_details(self) -> bool:
-        return RequestLogging() in self.loaded
 
     async def serve(
         self, plan: tuple[Item, ...], names_port: int, should_postpone: Callable[[tuple[Item, ...]], bool]

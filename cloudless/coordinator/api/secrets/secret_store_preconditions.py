@@ -6,7 +6,7 @@ from cloudless.core.state import View
 from cloudless.errors import Conflict
 
 
-def require_encryption(view: View, feature: str, level: str = "") -> None:
+def require_encryption(view: View, feature: str) -> None:
     """Raise Conflict if the cluster has no encryption key."""
     if not view.authorities:
         raise Conflict(

@@ -175,7 +175,7 @@ class WorkloadPortFacts:
     protocol: str = "tcp"
     host_port: int = 0
     published: int = 0
-    defaults_level: str = ""
+    is_left_open: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

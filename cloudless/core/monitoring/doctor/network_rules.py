@@ -6,13 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 
-from cloudless.core import feature_gates
 from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.core.model.network.encryption import ENFORCING, NodeTunnel
 from cloudless.core.monitoring.doctor.facts import ClusterFacts, WorkloadPortFacts
 from cloudless.core.monitoring.doctor.finding import Finding
 from cloudless.core.monitoring.doctor.finding_catalog import create_finding
-from cloudless.core.versions import has_reached
 
 EVIDENCE_MAX = 50
 
@@ -69,5 +67,5 @@ def _list_port_exposures(port: WorkloadPortFacts) -> Iterator[tuple[str, str]]:
         yield "ports-published", f"{port.published}/{port.protocol}"
     if port.host_port:
         yield "ports-fixed", f"{port.host_port}/{port.protocol}"
-    elif not has_reached(port.defaults_level, feature_gates.SERVICE_NETWORK):
+    elif port.is_left_open:
         yield "ports-left-open", port.name

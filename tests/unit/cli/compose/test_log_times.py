@@ -1,6 +1,5 @@
 """How `--since` and `--until` are resolved in the local time zone, and sent to the coordinator."""
 
-import time
 from datetime import datetime
 
 import click
@@ -71,16 +70,9 @@ def test_the_range_is_sent_and_named_on_stderr(coordinator):
     assert result.stderr == "showing logs from 2026-01-01 01:00:00 CET to 2026-01-01 01:04:59 CET\n"
     (request,) = asked(coordinator, rpc_catalog.READ_LOGS)
     assert (request.since_ms, request.until_ms, request.history) == (1_767_225_600_000, 1_767_225_900_000, True)
-    assert request.since_s > 0
 
 
 def test_the_range_says_that_timestamps_are_in_utc(coordinator):
     coordinator.answer(rpc_catalog.READ_LOGS, [START, chunk("web-a", 5, b"one\n"), END])
     result = run(coordinator, "workload", "logs", "web", "--since", "2026-01-01 01:00", "--timestamps")
     assert result.stderr.endswith("; the timestamps are in UTC\n")
-
-
-def test_a_coordinator_that_ignores_the_end_is_an_error(coordinator):
-    coordinator.answer(rpc_catalog.READ_LOGS, [START, chunk("web-a", round(time.time() * 1000), b"late\n"), END])
-    result = run(coordinator, "workload", "logs", "web", "--until", "1h")
-    assert (result.stdout, "does not support --until" in result.stderr) == ("", True)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless import __version__
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
 from cloudless.core.identity.privileges import authorize_exec, authorize_workload_change
@@ -25,7 +26,7 @@ from cloudless.core.model import (
     WorkloadSpec,
 )
 from cloudless.core.tasks.task_template import build_task_spec
-from cloudless.errors import InvalidSpec
+from cloudless.core.versions import level_of
 from tests.architecture.tree import ROOT
 from tests.harness.builders import TestCluster
 from tests.unit.core.identity.privileges_fixtures import BOUND, CONTAINER, UNBOUND, build_cluster, may, record
@@ -238,25 +239,22 @@ OPEN, OWN = secured(PROCESS), PROCESS
 
 
 @pytest.mark.parametrize(
-    ("held", "level", "stored"),
+    ("held", "stored"),
     [
-        (None, "0.2", OWN),
-        (None, "0.1", OPEN),
-        (OPEN, "0.2", OPEN),
-        (OWN, "0.2", OWN),
-        (secured(PROCESS, run_as_user=1000), "0.2", OWN),
-        (secured(PROCESS, run_as_non_root=False), "0.2", OWN),
-        (CONTAINER, "0.2", OWN),
+        (None, OWN),
+        (OPEN, OPEN),
+        (OWN, OWN),
+        (secured(PROCESS, run_as_user=1000), OWN),
+        (secured(PROCESS, run_as_non_root=False), OWN),
+        (CONTAINER, OWN),
     ],
 )
 def test_a_process_without_a_user_gets_its_own_unless_it_was_the_agents(
-    held: WorkloadSpec | None, level: str, stored: WorkloadSpec
+    held: WorkloadSpec | None, stored: WorkloadSpec
 ) -> None:
-    assert complete_spec(OPEN, (), held and record(held), level).spec == stored
+    assert complete_spec(OPEN, (), held and record(held), level_of(__version__)).spec == stored
 
 
 def test_what_names_its_user_or_is_a_container_is_left_as_it_is() -> None:
     for spec in (CONTAINER, secured(PROCESS, run_as_user=0), secured(PROCESS, run_as_non_root=False)):
-        assert complete_spec(spec, (), record(OPEN), "0.2").spec == spec
-    with pytest.raises(InvalidSpec, match=r"runAsNonRoot: this field requires feature level 0.2; .*upgrade --finish"):
-        complete_spec(OWN, (), None, "0.1")
+        assert complete_spec(spec, (), record(OPEN), level_of(__version__)).spec == spec

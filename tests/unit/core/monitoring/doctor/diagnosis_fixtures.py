@@ -114,9 +114,9 @@ UNSTARTED = (*MEMBERS, MemberFacts(id=4, peer_urls=("http://c4:3000",), learner=
 DEAD = (*MEMBERS[:2], replace(MEMBERS[2], answers=False))
 
 
-def network(level="0.3", host_port=0, published=0, on_loopback=False, **told: Any) -> Facts:
+def network(is_left_open=False, host_port=0, published=0, on_loopback=False, **told: Any) -> Facts:
     port = WorkloadPortFacts(
-        workload="a/db", name="sql", host_port=host_port, published=published, defaults_level=level
+        workload="a/db", name="sql", host_port=host_port, published=published, is_left_open=is_left_open
     )
     node = NodeNetworkFacts(id="n1", network=NodeNetwork(**told), on_loopback=on_loopback)
     return Facts(cluster=replace(cluster().cluster, networks=(node,), workload_ports=(port,)))
@@ -159,7 +159,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
         networks=(NodeNetworkFacts(id="n1", network=NodeNetwork(), has_docker=False),))),
     "plain-mode-local": lambda: network(plain=True, kernel_fault="loopback", on_loopback=True),
     "task-traffic-unencrypted": lambda: advertised("10.0.0.1", "2a01:4f8::1"),
-    "ports-left-open": lambda: network(level=""),
+    "ports-left-open": lambda: network(is_left_open=True),
     "host-port-conflict": lambda: Facts(
         cluster=replace(
             cluster().cluster,
@@ -203,6 +203,7 @@ PLANTED: dict[str, Callable[[], Facts]] = {
     "fragmented": lambda: all_are(store=store(size_bytes=200 << 20)),
     "corrupt": lambda: all_are(store=store(alarms=("CORRUPT of 1",))),
     "version-skew": lambda: cluster(coordinator(3, version="1.3.0")),
+    "level-unsupported": lambda: all_are(version="0.13.0", feature_level="0.13"),
     "upgrade-unfinished": lambda: all_are(version="1.3.1", feature_level="1.2"),
     "release-old": lambda: build_dated_facts("0.14.0", date(2027, 7, 8)),
     "etcd-skew": lambda: cluster(coordinator(3, etcd_version="3.7.1")),

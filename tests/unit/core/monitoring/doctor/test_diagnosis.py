@@ -102,7 +102,7 @@ def test_one_problem_does_not_cause_redundant_findings(code: str, alone: bool) -
     [
         ("coordinator", "1.1.9", False),
         ("coordinator", "1.9.0", True),
-        ("agent", "0.1.0", True),
+        ("agent", "1.1.0", True),
         ("agent", "1.2.9", True),
         ("agent", "1.3.0", False),
     ],
