@@ -111,7 +111,7 @@ def test_a_reboot_is_compared_with_a_power_cut_of_the_same_run(names):
 
 
 def test_each_upgrade_starts_from_its_own_cluster_of_the_earlier_release():
-    upgrades = [("0.11.0", ["upgrade"]), ("0.11.0", ["upgrade-interrupted"])]
+    upgrades = [("0.14.0", ["upgrade"]), ("0.14.0", ["upgrade-interrupted"])]
     assert group_by_cluster(["upgrade", "upgrade-interrupted"]) == upgrades
     assert group_by_cluster(["crash", "upgrade", "slow-oom"]) == [("", ["crash", "slow-oom"]), upgrades[0]]
 

@@ -4,22 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core import feature_gates
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.tasks.port_matching import match_ports, match_route_ports
-from cloudless.core.versions import has_reached
-
-
-def diff_defaults(spec: WorkloadSpec, before: str, after: str) -> tuple[tuple[str, str, str], ...]:
-    """Return how a workload's port access and DNS resolution change when its defaults move from feature level `before`
-    to `after`.
-
-    Each change is a tuple (setting, before, after). These changes do not appear in any field of the manifest.
-    """
-    if has_reached(before, feature_gates.SERVICE_NETWORK) or not has_reached(after, feature_gates.SERVICE_NETWORK):
-        return ()
-    ports = (("ports (open to)", "anybody", "the cluster"),) if _list_private_ports(spec) else ()
-    return (*ports, ("names (resolved by)", "the host", "the cluster"))
 
 
 def diff_network_defaults(before: WorkloadRecord, after: WorkloadRecord) -> tuple[tuple[str, str, str], ...]:
