@@ -293,15 +293,37 @@ async def test_the_newest_data_is_used_after_the_agent_was_downgraded_and_upgrad
 async def test_other_workloads_on_a_claim_neither_take_its_unmigrated_data_nor_block_the_migration(node, release_0_3):
     claim = replace(PARENT, claim="db")
     await upgrade_with_data(node, release_0_3, claim)
+    node.assign(node.build("t2", claim, workload="backup", workload_uid="u2"))
+    await until(lambda: state(node.pair, "t2") == "RUNNING")
+    assert node.sh("t2", "ls; touch scratch") == ""
+    for task_id in ("t2", "t1"):
+        await node.crash(task_id)
+    assert (node.sh("t1", "ls"), node.report("t1").message) == ("link\nrows\n", "")
+
+
+async def test_another_workload_gets_the_unmigrated_data_of_a_claim_whose_task_has_stopped(node, release_0_3):
+    claim = replace(PARENT, claim="db")
+    await upgrade_with_data(node, release_0_3, claim)
     await node.run("t2", claim, workload="one-off", workload_uid="u2")
     assert node.sh("t2", "cat rows") == "committed\n"
     await node.run("t3", claim)
-    node.assign(node.build("t4", claim, workload="backup", workload_uid="u3"))
-    await until(lambda: state(node.pair, "t4") == "RUNNING")
-    assert node.sh("t4", "ls; touch scratch") == ""
-    for task_id in ("t4", "t3"):
-        await node.crash(task_id)
-    assert (node.sh("t3", "ls"), node.report("t3").message) == ("link\nrows\n", "")
+    assert (node.sh("t3", "cat rows"), node.report("t3").message) == ("committed\n", "")
+
+
+@pytest.mark.parametrize("fields", [{"keeps_image_volumes": True}, {"volume": PARENT}], ids=["compose", "mount"])
+async def test_a_task_that_restarts_before_the_first_assignments_keeps_its_data(node, release_0_3, fields):
+    await node.boot(release_0_3)
+    await node.run("t1", **fields)
+    node.sh("t1", "echo committed > rows")
+    await node.agent.end(signal.SIGKILL)
+    await until(lambda: not any(coordinator.has_primary for coordinator in node.pair))
+    await asyncio.to_thread(node.docker.kill, "cloudless-t1-1")
+    for coordinator in node.pair:
+        coordinator.on_primary = lambda stream: None
+    node.agent.process = None
+    await node.boot()
+    await until(lambda: node.report("t1").attempt == 2 and state(node.pair, "t1") == "RUNNING")
+    assert node.sh("t1", "cat rows") == "committed\n"
 
 
 async def test_a_second_replica_does_not_start_on_the_database_in_a_host_path(node, tmp_path):

@@ -3,8 +3,7 @@
 ::
 
     check the space ─┬─► Btrfs snapshot ──► clone the files ───────────────────────────┬─► upload ──► delete
-                     ├─► live passes ──► freeze ──► copy what has changed ─────► thaw ─┤
-                     └─► dump command ─────────────────────────────────────────────────┘
+                     └─► live passes ──► freeze ──► copy what has changed ─────► thaw ─┘
 
 The copy is stored in `<data>/volumes/.backup-<id>/volume`, on the same file system as the volume. Volumes in the
 pool are not copied: they are uploaded directly from snapshots (`pool_snapshots`). A live copy is uploaded from the
@@ -33,7 +32,7 @@ from cloudless.adapters.volume_backups.staging_copy import OnProgress, start_cop
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.tree_sync import COPY_NAME, remove_tree
 from cloudless.agent.backups.crash_recovery import FREEZE_JOURNAL, SNAPSHOT
-from cloudless.agent.backups.dump_command import DumpWriter, select_task
+from cloudless.agent.backups.dump_command import select_task
 from cloudless.agent.backups.pool_snapshots import BackupSnapshots
 from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.backups.writers import VolumeWriters
@@ -42,12 +41,11 @@ from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, VolumeStore, 
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.probes import ProbeTarget
 from cloudless.agent.tasks.runner import TaskRunner
-from cloudless.core.backups.volumes.snapshot_tags import DUMP_FILE, LIVE_METHOD
+from cloudless.core.backups.volumes.snapshot_tags import LIVE_METHOD
 from cloudless.core.model import HeldVolume
 from cloudless.errors import BackupError, Unavailable
 
 FREEZE_TIMEOUT_S = 10.0
-DUMP_TIMEOUT_S = 6 * 3600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +63,7 @@ class CapturedVolume:
 
 @dataclass(frozen=True, slots=True)
 class Capture:
-    """`method` is "snapshot", "reflink", "freeze", "live" or "dump". `staging_s` includes `freeze_s`."""
+    """`method` is "snapshot", "reflink", "freeze" or "live". `staging_s` includes `freeze_s`."""
 
     method: str
     captured_at_ms: int
@@ -141,28 +139,6 @@ class VolumeCapture:
             freeze_s = await writers.run_frozen(operation, timeout_s, self._data_dir / FREEZE_JOURNAL)
         capture.require_source()
         return freeze_s
-
-    @asynccontextmanager
-    async def dump(
-        self,
-        volume_id: str,
-        command: Sequence[str],
-        timeout_s: float = 0.0,
-        workload: str = "",
-        on_progress: OnProgress = lambda *_: None,
-    ) -> AsyncIterator[Capture]:
-        """Store the output of a command as `DUMP_FILE`. It runs in a task of `workload`, or of any workload."""
-        volume = self._get_volume(volume_id)
-        async with AsyncExitStack() as stack:
-            with _convert_os_errors():
-                await stack.enter_async_context(self._open_staging(volume))
-                started_at_ms, started_s = time.time_ns() // 1_000_000, time.monotonic()
-                path = self._staging_path(volume) / COPY_NAME
-                dump = DumpWriter(path / DUMP_FILE, self._space, on_progress)
-                await dump.run(select_task(self._runner, volume, workload), tuple(command), timeout_s or DUMP_TIMEOUT_S)
-            captured = {volume.id: CapturedVolume(path, 1, dump.size_bytes)}
-            async with abort_if_disk_fills(self._space):
-                yield Capture("dump", started_at_ms, 0.0, time.monotonic() - started_s, captured)
 
     async def _copy(self, volumes: Sequence[HeldVolume], timeout_s: float, on_progress: OnProgress) -> Capture:
         started_s, freeze_s = time.monotonic(), 0.0
@@ -247,7 +223,7 @@ class VolumeCapture:
 
     @asynccontextmanager
     async def open_dump_source(self, volume_id: str, workload: str) -> AsyncIterator[tuple[ProbeTarget, Path, Path]]:
-        """Yield the task that runs a streamed dump, the volume's directory, and an empty directory for restic."""
+        """Yield the task that runs a dump, the volume's directory, and an empty directory for restic."""
         volume = self._get_volume(volume_id)
         with _convert_os_errors():
             async with self._open_staging(volume):

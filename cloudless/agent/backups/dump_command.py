@@ -9,14 +9,9 @@ from __future__ import annotations
 import asyncio
 import secrets
 from contextlib import aclosing, suppress
-from functools import partial
-from pathlib import Path
-from typing import BinaryIO
 
 from cloudless.adapters.docker.exec_session import COMMAND_ERROR_CODES
 from cloudless.adapters.restic.pipes import Write
-from cloudless.adapters.volume_backups.staging_copy import OnProgress
-from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.agent.backups.command_types import OutputTail
 from cloudless.agent.backups.writers import can_write, mounts_volume
 from cloudless.agent.tasks.probes import ProbeTarget
@@ -107,27 +102,3 @@ class _DumpOutput:
             del self._pending[: len(data)]
             self._is_empty = False
             await self._write(data)
-
-
-class DumpWriter:
-    """Stores a dump in the new file `path`. Releases before 0.12 can read only snapshots of such a file."""
-
-    def __init__(self, path: Path, space: StagingSpace, on_progress: OnProgress) -> None:
-        self._path = path
-        self._space = space
-        self._on_progress = on_progress
-        self.size_bytes = 0
-
-    async def run(self, target: ProbeTarget, command: tuple[str, ...], timeout_s: float) -> None:
-        with await asyncio.to_thread(self._create_file) as file:
-            await run_dump(target, command, timeout_s, partial(self._write, file))
-
-    def _create_file(self) -> BinaryIO:
-        self._space.require()
-        self._path.parent.mkdir(mode=0o755)
-        return self._path.open("xb")
-
-    async def _write(self, file: BinaryIO, data: bytes) -> None:
-        await asyncio.to_thread(self._space.record_write, len(data))
-        self.size_bytes += await asyncio.to_thread(file.write, data)
-        self._on_progress(self.size_bytes, 0)

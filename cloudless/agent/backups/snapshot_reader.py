@@ -61,6 +61,7 @@ class SnapshotReader:
         return self._directory
 
     async def stream_dump(self, tags: SnapshotTags, phase: str, write: Write) -> None:
+        """A stored dump that was not streamed is inside a directory, like the files of a volume."""
         path = f"/{DUMP_FILE}" if tags.streamed else f"/{COPY_NAME}/{DUMP_FILE}"
         if (read_bytes := await self._stream(path, tags, phase, write)) != tags.size_bytes:
             raise BackupVerificationFailed(

@@ -11,7 +11,7 @@ from cloudless.adapters.host.tar_stream import measure
 from cloudless.adapters.restic.pipes import Write
 from cloudless.adapters.restic.repository import Repository
 from cloudless.adapters.restic.streams import back_up_stream
-from cloudless.agent.backups.capture import DUMP_TIMEOUT_S, FREEZE_TIMEOUT_S, Capture, VolumeCapture
+from cloudless.agent.backups.capture import FREEZE_TIMEOUT_S, Capture, VolumeCapture
 from cloudless.agent.backups.dump_command import run_dump
 from cloudless.agent.backups.in_place_upload import InPlaceBackup, InPlaceUpload
 from cloudless.agent.backups.operations import Connect, Progress
@@ -35,6 +35,7 @@ from cloudless.errors import BackupError, CloudlessError
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_backup_pb2 as pb
 
+DUMP_TIMEOUT_S = 6 * 3600.0
 DUMP_BYTES_PER_HOUR_MIN = 10**10
 """Extends the default timeout of a dump according to the size of the volume."""
 

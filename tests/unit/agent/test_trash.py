@@ -13,7 +13,7 @@ from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.agent.state import volume_trash as trash_module
 from cloudless.agent.state.volume_trash import PURGE_REPORT_S, RETENTION_S, VolumeTrash
 from cloudless.agent.state.volume_trash_storage import TrashFiles
-from cloudless.agent.state.volumes import VolumeStore, data_path, volume_path
+from cloudless.agent.state.volumes import METADATA_DIR, VolumeStore, data_path, volume_path
 from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.model import HeldVolume, TaskState
@@ -80,6 +80,19 @@ async def start(path):
 @pytest.fixture(autouse=True)
 def empty_disk(monkeypatch):
     monkeypatch.setattr(trash_module, "measure_space", lambda path: DiskSpace(90 * GIB, 100 * GIB, 10**6, 10**6))
+
+
+async def test_a_stored_trash_entry_of_a_volume_that_is_in_use_is_discarded(tmp_path):
+    agent = await start(tmp_path)
+    await agent.create()
+    metadata = {path: path.read_bytes() for path in (tmp_path / METADATA_DIR).glob("v1*")}
+    await agent.trash.add("v1")
+    for path, content in metadata.items():
+        path.write_bytes(content)
+    agent = await start(tmp_path)
+    await agent.advance(2 * RETENTION_S)
+    assert (agent.volumes.has("v1"), agent.trash.has("v1")) == (True, False)
+    assert (data_path(tmp_path, "v1", DATA) / "data" / "rows").read_text() == "1 2 3"
 
 
 async def test_a_deleted_volume_is_unavailable_to_tasks_but_keeps_its_data(tmp_path):

@@ -66,9 +66,6 @@ class PoolLoader:
     async def run(self) -> None:
         await asyncio.gather(self._wait_for_support(), self._maintain())
 
-    def set_feature_level(self, level: str) -> None:
-        pass
-
     def describe_features(self) -> dict[str, str]:
         """Map the pool's node feature to the reason why it is unavailable, or to ""."""
         return {PROTECT_VOLUMES: "the volume pool is unavailable" if self.is_broken else self._support_fault}

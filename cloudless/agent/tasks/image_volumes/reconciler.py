@@ -30,9 +30,6 @@ class ImageVolumeReconciler:
         self._reported: set[Entry] = set()
         self._fault = ""
 
-    def set_feature_level(self, level: str) -> None:
-        pass
-
     async def run(self) -> None:
         """Call `reconcile` in a loop until canceled, waiting `PERIOD_S` seconds between calls."""
         while True:

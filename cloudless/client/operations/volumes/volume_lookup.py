@@ -87,13 +87,8 @@ def list_deleted(client: Client, namespace: str = "", *, read: ReadOptions | Non
 
 
 def list_volumes_on_node(client: Client, node_id: str) -> list[PersistentVolume]:
-    """Return the volumes that are stored on a node. Inactive copies of volumes are excluded. The list is empty if the
-    coordinators do not support volumes.
-    """
-    try:
-        volumes = list_volumes(client)
-    except UserError:
-        return []
+    """Return the volumes that are stored on a node. Inactive copies of volumes are excluded."""
+    volumes = list_volumes(client)
     return [volume for volume in volumes if volume.node_id == node_id and volume.id and volume.state != COPY]
 
 

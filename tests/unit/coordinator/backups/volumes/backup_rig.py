@@ -3,7 +3,7 @@
 import secrets
 from collections import Counter, defaultdict
 from contextlib import aclosing, asynccontextmanager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -201,9 +201,6 @@ class Rig:
             await CLOCK.sleep(self.durations_s.get(step, 0))
         finally:
             self.active.remove(step)
-
-    async def upgrade(self, level):
-        await self.put(keys.CLUSTER, replace(self.view.cluster, feature_level=level))
 
     def now_ms(self):
         return CLOCK.wall_ms() + 1000 * self.skipped_s
