@@ -11,12 +11,12 @@ import fcntl
 import hashlib
 import os
 import socket
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from cloudless.cli.options.operating_system import is_linux
 from cloudless.errors import Conflict
 
 
@@ -26,7 +26,7 @@ def lock_project(project: str) -> Iterator[None]:
     name = f"cloudless-move-{hashlib.sha256(key).hexdigest()}"
     with ExitStack() as stack:
         try:
-            if is_linux():
+            if sys.platform == "linux":
                 stack.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0{name}")
             else:
                 file = stack.enter_context(Path(tempfile.gettempdir(), name).open("ab"))
