@@ -24,6 +24,7 @@ async def test_the_reason_is_determined_after_the_first_attempt_to_serve(tmp_pat
     async def reconcile():
         if not starts:
             raise HostNotReady("the port is in use")
+        proxy._supervisor._caddy = Mock(metadata=SimpleNamespace(http_port=80, https_port=443))
         proxy._supervisor.loaded = (RequestLogging(),) if is_enabled else ()
         return ""
 
