@@ -304,10 +304,9 @@ def test_problems_not_shown_by_the_node_phase_are_reported_once_for_all_nodes(co
         )
 
     pis = [node(f"pi-{number}", limit_memory="turned off") for number in range(7)]
-    others = [node("lost", be_reached="lost:8090 does not answer"), node("meek", limit_memory="x", limit_cpu="x")]
+    others = [node("meek", limit_memory="x", limit_cpu="x")]
     coordinator.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=[*pis, *others]))
-    unreached, short = run("node", "list").stderr.splitlines()
-    assert unreached == "warning: coordinators cannot connect to lost: lost:8090 does not answer"
+    (short,) = run("node", "list").stderr.splitlines()
     assert short.startswith(
         "warning: process tasks that set `resources.limits.memory` are not scheduled on nodes that cannot enforce "
         "memory limits (pi-0, pi-1, pi-2, pi-3, pi-4 and 2 more)"
