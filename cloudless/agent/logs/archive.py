@@ -101,10 +101,8 @@ class LogArchive:
 
     # --- writing ---
 
-    def create(self, *, upgraded: bool) -> None:
+    def create(self) -> None:
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        if upgraded:
-            (self.directory / UPGRADE_MARKER).touch()
 
     def add_segment(self, owner: Owner, segment: Segment, content: bytes, now_s: float) -> None:
         """Write a segment atomically. The first segment of an attempt replaces the remains of an interrupted copy."""

@@ -70,7 +70,7 @@ class LogRetention(LogHooks):
 
     async def load(self) -> None:
         with suppress(OSError):  # the first copy tries again and logs the error
-            await self._write(lambda _: self.archive.create(upgraded=False))
+            await self._write(lambda _: self.archive.create())
 
     def after_step(self, task: LocalTask) -> None:
         if task.id not in self._latest_copied:

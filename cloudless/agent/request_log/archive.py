@@ -97,7 +97,7 @@ class RequestArchive:
         return Checkpoint()
 
     def write_checkpoint(self, checkpoint: Checkpoint) -> None:
-        self.files.create(upgraded=False)
+        self.files.create()
         with atomic_writer(self.files.directory / _CHECKPOINT) as file:
             file.write(json.dumps(checkpoint._asdict()).encode())
 

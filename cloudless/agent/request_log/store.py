@@ -221,7 +221,7 @@ class RequestStore:
     async def _write_blocks(self, blocks: Sequence[Block]) -> None:
         reason = LOW_DISK
         try:
-            await self._call(lambda: self.archive.files.create(upgraded=False))
+            await self._call(self.archive.files.create)
             if not any(await self._call(self.archive.files.measure_shortage)):
                 await self._call(self.archive.append, blocks, self._clock.wall_ms() / 1000)
                 return

@@ -153,7 +153,7 @@ async def test_a_hung_disk_blocks_nothing_and_costs_only_the_flood_its_requests(
     monkeypatch.setattr(store, "FLUSH_BYTES", 10_000)
     monkeypatch.setattr(buffer, "BUFFER_BYTES_MAX", 50_000)
     recovered = threading.Event()
-    node.store.archive.files.create = lambda upgraded: recovered.wait()
+    node.store.archive.files.create = recovered.wait
     try:
         await node.add(quiet := [build_request(0, "blog/web")])
         for second in range(20):
