@@ -30,6 +30,7 @@ FAR_MS = 4_000_000_000_000
 def coordinator() -> Iterator[FakeCoordinator]:
     made = FakeCoordinator()
     made.answer(rpc_catalog.CREATE_TOKEN, pb.CreateTokenResponse(token=TOKEN.text, id=TOKEN.id, expires_at_ms=FAR_MS))
+    made.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response())
     made.answer(rpc_catalog.REVOKE_TOKEN, pb.RevokeTokenResponse())
     made.answer(rpc_catalog.REVOKE_IDENTITY, pb.RevokeIdentityResponse())
     yield made
@@ -71,7 +72,7 @@ def test_what_a_token_is_for_is_passed_on(coordinator: FakeCoordinator) -> None:
         coordinator, "token", "create", "--role", "operator", "--ttl", "7d", "--uses", "3", "--name", "ann", "--name",
         "b*", "--bind", "team-a", "--description", "for the team", "--request-id", "r1",
     )  # fmt: skip
-    request = coordinator.requests[0]
+    request = coordinator.requests[-1]
     assert (request.role, request.ttl_s, request.uses) == (objects_pb2.ROLE_OPERATOR, 7 * 86_400, 3)
     assert (list(request.names), list(request.namespaces)) == (["ann", "b*"], ["team-a"])
     assert (request.description, request.options.request_id) == ("for the team", "r1")
@@ -80,7 +81,7 @@ def test_what_a_token_is_for_is_passed_on(coordinator: FakeCoordinator) -> None:
 @pytest.mark.parametrize("option", ["--bind", "--namespace", "-n"])
 def test_a_token_is_bound_to_the_namespace_it_is_made_for(coordinator: FakeCoordinator, option: str) -> None:
     run(coordinator, "token", "create", "--role", "operator", option, "team-a")
-    request = coordinator.requests[0]
+    request = coordinator.requests[-1]
     assert list(request.namespaces) == ["team-a"]
 
 

@@ -19,7 +19,10 @@ DELETED = pb.PersistentVolume(namespace="shop", name="db", id="v0", node_id="n1"
 def coordinator():
     made = FakeCoordinator()
     made.answer(rpc_catalog.GET_VOLUME, pb.GetVolumeResponse(volume=DATA))
-    made.answer(rpc_catalog.LIST_VOLUMES, pb.ListVolumesResponse(volumes=[DATA]))  # 0.3 ignores `deleted`
+    made.answer(
+        rpc_catalog.LIST_VOLUMES, lambda request: pb.ListVolumesResponse(volumes=[] if request.deleted else [DATA])
+    )
+    made.answer(rpc_catalog.LIST_VOLUME_BACKUPS, rpc_catalog.LIST_VOLUME_BACKUPS.response())
     yield made
     made.stop()
 
