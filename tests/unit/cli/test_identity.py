@@ -183,7 +183,9 @@ def test_the_cluster_key_is_shown(coordinator: FakeCoordinator) -> None:
 
 def prepare_takeover(coordinator: FakeCoordinator) -> None:
     running = {"c1": coordinator.address, "c3": "127.0.0.1:1"}
-    coordinator.answer(rpc_catalog.GET_STATUS, status_of(running))
+    status = status_of(running)
+    status.feature_level = "0.15"
+    coordinator.answer(rpc_catalog.GET_STATUS, status)
     coordinator.answer(rpc_catalog.REMOVE_MEMBER, RemoveMemberResponse())
     coordinator.answer(rpc_catalog.ROTATE_CLUSTER_KEY, pb.RotateClusterKeyResponse())
     coordinator.answer(rpc_catalog.GET_CLUSTER_KEY, pb.GetClusterKeyResponse(phase=objects_pb2.KEY_PHASE_DONE))
