@@ -6,9 +6,12 @@ from pathlib import Path
 import pytest
 
 from cloudless import __version__
+from cloudless.cli.install.service_paths import Layout
+from cloudless.cli.install.version_check import require_supported_cluster
 from cloudless.core.model.node_condition import AGENT_TOO_OLD
 from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, UPGRADE_ROUTE, level_of
 from cloudless.errors import VersionRefused, outcome_of
+from cloudless.settings import read_coordinator_settings
 from tests.architecture.tree import ROOT
 from tests.integration.cloudless_cli import must, run_cli
 from tests.integration.cluster import COORDINATORS, LocalCluster, manifest_of
@@ -82,6 +85,10 @@ def test_a_running_cluster_is_refused_unharmed_and_arrives_through_the_latest_re
         assert (result.code, UPGRADE_ROUTE in " ".join(result.text.split())) == (code, True), result.text
     assert "level-unsupported" in run_cli(cluster, "doctor", "-o", "json").text
     assert OLD_RELEASE in must(run_cli(cluster, "version", "--cluster"))
+    settings = {f"CLOUDLESS_{name}": value for name, value in cluster.processes[COORDINATORS[0]].settings.items()}
+    no_systemd = Layout(*(cluster.root / name for name in ("etc", "units", "bin", "booted")))
+    with pytest.raises(VersionRefused, match=f"cannot install .* feature level {OLD_LEVEL}"):
+        require_supported_cluster(read_coordinator_settings(settings), no_systemd)
 
     leader = cluster.leader()
     others = [name for name in COORDINATORS if name != leader]
