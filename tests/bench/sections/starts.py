@@ -12,9 +12,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from cloudless.client.transport.level_guard import LevelGuard
 from tests.architecture.tree import ROOT
 from tests.bench.bench import Bench, Lacking
 from tests.bench.figures import Figure, at_most, ratio
@@ -64,7 +66,8 @@ def unpack_baseline(directory: Path, release: str) -> Path:
 
 
 def _start_containers(bench: Bench, tree: Path, engines: Engines, cluster: LocalCluster) -> Sample:
-    with closing(cluster):
+    # The harness signs in with the current client, which refuses a cluster as old as the baseline.
+    with closing(cluster), patch.object(LevelGuard, "check"):
         ours = Ours(engines, cluster, calm_s=0.0, tree=tree)
         ours.start()
         rounds = Rounds(bench, engines, ours)
