@@ -1,6 +1,7 @@
 """Upgrade, revert, drain and clone a protected volume with real coordinators, agents and Btrfs."""
 
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
@@ -56,7 +57,9 @@ def test_a_release_is_undone_and_a_drain_keeps_the_last_write(pooled_cluster):
 
         cluster.until(has_rows, f"rows {rows}")
 
-    with cloudless.connect(coordinators=cluster.api_addresses()) as connection:
+    # The current client stands in for the client of the old release, which wrote this data.
+    accept_old_level = patch("cloudless.client.transport.level_guard.require_supported_level")
+    with accept_old_level, cloudless.connect(coordinators=cluster.api_addresses()) as connection:
         release("1")
         wait_for_rows("1")
         connection.volumes.protect(NAME)

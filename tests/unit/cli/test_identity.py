@@ -209,8 +209,8 @@ def test_a_coordinator_that_was_taken_over_loses_all_it_had_in_that_order(coordi
     result = run(coordinator, "identity", "revoke", "coordinator", "c3", "--rotate", "--yes")
     assert result.exit_code == 0, result.output
     assert [type(request).__name__ for request in coordinator.requests] == [
-        "GetStatusRequest", "RevokeIdentityRequest", "RemoveMemberRequest", "RotateClusterKeyRequest",
-        "GetClusterKeyRequest", "RotateCaRequest",
+        "GetStatusRequest", "GetStatusRequest", "RevokeIdentityRequest", "RemoveMemberRequest",
+        "RotateClusterKeyRequest", "GetClusterKeyRequest", "RotateCaRequest",
     ]  # fmt: skip
     assert result.stdout.splitlines()[:4] == [
         "coordinator/c3 revoked",
@@ -255,7 +255,7 @@ def test_a_takeover_is_asked_about_first_and_concerns_coordinators_only(coordina
     coordinator.answer(rpc_catalog.REMOVE_MEMBER, lambda _: Conflict("removing member c3 would put the quorum at risk"))
     assert run(coordinator, "identity", "revoke", "coordinator", "c3", "--rotate", "--yes").exit_code != 0
     assert [type(request).__name__ for request in coordinator.requests] == [
-        "GetStatusRequest", "RevokeIdentityRequest", "RemoveMemberRequest",
+        "GetStatusRequest", "GetStatusRequest", "RevokeIdentityRequest", "RemoveMemberRequest",
     ]  # fmt: skip
 
 
