@@ -79,8 +79,8 @@ Global___RepositoryAccess: _TypeAlias = RepositoryAccess  # noqa: Y015
 
 @_typing.final
 class OperationAttachment(_message.Message):
-    """Identifies a detached operation, which continues when its stream breaks. A call with the same ID receives its progress
-    and its result or error. The operation is canceled if no call follows it for several minutes. Since 0.12.
+    """Identifies a detached operation, which continues when its stream breaks. A call with the same ID receives its
+    progress and its result or error. The operation is canceled if no call follows it for several minutes.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -210,7 +210,7 @@ class BackUpVolumesRequest(_message.Message):
 
         @_builtins.property
         def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-            """The volume's `hostnames`, which are stored as tags. Since 0.13."""
+            """The volume's `hostnames`, which are stored as tags."""
 
         def __init__(
             self,
@@ -243,7 +243,7 @@ class BackUpVolumesRequest(_message.Message):
     dump_workload: _builtins.str
     """The workload whose task runs the dump command, if several workloads mount the volume."""
     method: _builtins.str
-    """The policy's method. If empty, the agent selects the method. Since 0.12."""
+    """The policy's method. If empty, the agent selects the method."""
     stream_dump: _builtins.bool
     """Always true. A 0.14 agent stages the output of `dump_command` on its disk unless this is set."""
     @_builtins.property
@@ -404,7 +404,7 @@ class SnapshotSource(_message.Message):
     def login(self) -> _agent_pb2.RegistryCredentials.Login: ...
     @_builtins.property
     def wal(self) -> Global___ArchivedWal:
-        """Replayed onto the snapshot. Since 0.13."""
+        """Replayed onto the snapshot."""
 
     def __init__(
         self,
@@ -460,7 +460,7 @@ class VerifySnapshotRequest(_message.Message):
     ATTACHMENT_FIELD_NUMBER: _builtins.int
     READ_ONLY_FIELD_NUMBER: _builtins.int
     read_only: _builtins.bool
-    """Read all data without storing it, and run no command. Since 0.12."""
+    """Read all data without storing it, and run no command."""
     @_builtins.property
     def source(self) -> Global___SnapshotSource: ...
     @_builtins.property
@@ -636,7 +636,7 @@ class ArchivedWal(_message.Message):
     until_ms: _builtins.int
     """0 replays everything."""
     excluded_us: _builtins.int
-    """The replay omits this many microseconds at the end of `until_ms`. Since 0.14."""
+    """The replay omits this many microseconds at the end of `until_ms`."""
     @_builtins.property
     def repository(self) -> Global___RepositoryAccess: ...
     @_builtins.property

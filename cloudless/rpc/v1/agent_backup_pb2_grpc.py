@@ -27,9 +27,9 @@ if _version_not_supported:
 
 
 class AgentBackupServiceStub:
-    """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
-    error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call. A request with an `attachment` behaves differently.
+    """Each stream carries a progress message every second, and ends with the result or a typed error. If the stream breaks,
+    the agent stops the operation and removes its temporary data. A repeated call cancels the previous call. A request
+    with an `attachment` behaves differently.
     """
 
     def __init__(self, channel):
@@ -76,9 +76,9 @@ class AgentBackupServiceStub:
 
 
 class AgentBackupServiceServicer:
-    """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
-    error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call. A request with an `attachment` behaves differently.
+    """Each stream carries a progress message every second, and ends with the result or a typed error. If the stream breaks,
+    the agent stops the operation and removes its temporary data. A repeated call cancels the previous call. A request
+    with an `attachment` behaves differently.
     """
 
     def BackUpVolumes(self, request, context):
@@ -89,7 +89,7 @@ class AgentBackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CheckPreset(self, request, context):
-        """Run the checks of a preset's dump in the database's task. An error means that the result is unknown. Since 0.14.
+        """Run the checks of a preset's dump in the database's task. An error means that the result is unknown.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -111,14 +111,14 @@ class AgentBackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UpgradeData(self, request, context):
-        """Convert a copy of a PostgreSQL volume into a new volume directory, like RestoreSnapshot. Since 0.13.
+        """Convert a copy of a PostgreSQL volume into a new volume directory, like RestoreSnapshot.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelOperation(self, request, context):
-        """Stop a detached operation, and wait for its cleanup. Succeeds if the operation is unknown. Since 0.12.
+        """Stop a detached operation, and wait for its cleanup. Succeeds if the operation is unknown.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,9 +178,9 @@ def add_AgentBackupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentBackupService:
-    """Served by agents since 0.9. Each stream carries a progress message every second, and ends with the result or a typed
-    error. If the stream breaks, the agent stops the operation and removes its temporary data. A repeated call cancels
-    the previous call. A request with an `attachment` behaves differently.
+    """Each stream carries a progress message every second, and ends with the result or a typed error. If the stream breaks,
+    the agent stops the operation and removes its temporary data. A repeated call cancels the previous call. A request
+    with an `attachment` behaves differently.
     """
 
     @staticmethod

@@ -108,9 +108,7 @@ class AgentMessage(_message.Message):
     def change_role(self) -> Global___ChangeRole: ...
     @_builtins.property
     def info(self) -> _objects_pb2.NodeInfo:
-        """Updated node information, sent when an executor becomes available or unavailable. Older coordinators ignore it
-        and receive the update with the next hello.
-        """
+        """Updated node information, sent when an executor becomes available or unavailable."""
 
     @_builtins.property
     def usage(self) -> _usage_pb2.NodeUsage:
@@ -294,7 +292,7 @@ class CoordinatorMessage(_message.Message):
 
     @_builtins.property
     def usage_asked(self) -> Global___UsageAsked:
-        """A request for the node's resource usage. Older agents do not respond."""
+        """A request for the node's resource usage."""
 
     @_builtins.property
     def enrolled(self) -> Global___EnrolledCoordinators:
@@ -306,7 +304,7 @@ class CoordinatorMessage(_message.Message):
 
     @_builtins.property
     def registries(self) -> Global___RegistryCredentials:
-        """Sent before the assignments that need the credentials, and whenever they change. Older agents ignore it."""
+        """Sent before the assignments that need the credentials, and whenever they change."""
 
     @_builtins.property
     def map_update(self) -> _service_map_pb2.MapUpdate:
@@ -349,7 +347,6 @@ class Welcome(_message.Message):
     COORDINATOR_ID_FIELD_NUMBER: _builtins.int
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     HEARTBEAT_PERIOD_S_FIELD_NUMBER: _builtins.int
-    COORDINATOR_ADDRESSES_FIELD_NUMBER: _builtins.int
     COORDINATORS_FIELD_NUMBER: _builtins.int
     ENROLLED_FIELD_NUMBER: _builtins.int
     coordinator_id: _builtins.str
@@ -357,28 +354,21 @@ class Welcome(_message.Message):
     heartbeat_period_s: _builtins.float
     """The heartbeat interval in seconds. The coordinator marks a node as unreachable after several missed heartbeats."""
     @_builtins.property
-    def coordinator_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The addresses of the running coordinators. Older agents read this field instead of `coordinators`."""
-
-    @_builtins.property
     def coordinators(self) -> _containers.RepeatedCompositeFieldContainer[Global___KnownCoordinator]: ...
     @_builtins.property
-    def enrolled(self) -> Global___EnrolledCoordinators:
-        """Not set by older coordinators."""
-
+    def enrolled(self) -> Global___EnrolledCoordinators: ...
     def __init__(
         self,
         *,
         coordinator_id: _builtins.str = ...,
         cluster_id: _builtins.str = ...,
         heartbeat_period_s: _builtins.float = ...,
-        coordinator_addresses: _abc.Iterable[_builtins.str] | None = ...,
         coordinators: _abc.Iterable[Global___KnownCoordinator] | None = ...,
         enrolled: Global___EnrolledCoordinators | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["enrolled", b"enrolled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "coordinator_addresses", b"coordinator_addresses", "coordinator_id", b"coordinator_id", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_period_s", b"heartbeat_period_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "coordinator_id", b"coordinator_id", "coordinators", b"coordinators", "enrolled", b"enrolled", "heartbeat_period_s", b"heartbeat_period_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -429,9 +419,9 @@ class Assignments(_message.Message):
     term: _builtins.int
     """The leader's term at that revision."""
     feature_level: _builtins.str
-    """The cluster's feature level. Coordinators before 0.4 leave it empty."""
+    """The cluster's feature level."""
     is_standby_downloading: _builtins.bool
-    """Whether a node that would take over this node's volumes is still downloading their images. Since 0.14."""
+    """Whether a node that would take over this node's volumes is still downloading their images."""
     @_builtins.property
     def tasks(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.TaskDesired]: ...
     @_builtins.property
@@ -450,11 +440,11 @@ class Assignments(_message.Message):
 
     @_builtins.property
     def trashed_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Deleted volumes that the agent must keep in its trash, so that the deletion can be undone. Since 0.4."""
+        """Deleted volumes that the agent must keep in its trash, so that the deletion can be undone."""
 
     @_builtins.property
     def standby_downloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandbyDownload]:
-        """The complete list of the node's standby downloads, also in an INCREMENTAL message. Since 0.10."""
+        """The complete list of the node's standby downloads, also in an INCREMENTAL message."""
 
     def __init__(
         self,
@@ -552,12 +542,12 @@ class HeartbeatAck(_message.Message):
     """Whether the node is cordoned or drained and therefore receives no new tasks."""
     reachable_revision: _builtins.int
     """The revision of the status that lists the node as reachable, or 0 if the node is unreachable. The acknowledgment
-    renews the lease for volume fences once the agent has applied the assignments of this revision. Since 0.10.
+    renews the lease for volume fences once the agent has applied the assignments of this revision.
     """
     reachable_age_s: _builtins.float
     """The seconds since that status was known to be current. Unlike `behind_s`, a small value is not rounded to 0."""
     wall_ms: _builtins.int
-    """The coordinator's wall clock, with which the agent detects clock skew. Since 0.12."""
+    """The coordinator's wall clock, with which the agent detects clock skew."""
     def __init__(
         self,
         *,
@@ -634,23 +624,17 @@ class CoordinatorList(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    ADDRESSES_FIELD_NUMBER: _builtins.int
     COORDINATORS_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """See Welcome.coordinator_addresses."""
-
     @_builtins.property
     def coordinators(self) -> _containers.RepeatedCompositeFieldContainer[Global___KnownCoordinator]: ...
     def __init__(
         self,
         *,
-        addresses: _abc.Iterable[_builtins.str] | None = ...,
         coordinators: _abc.Iterable[Global___KnownCoordinator] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "coordinators", b"coordinators"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinators", b"coordinators"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -719,7 +703,7 @@ class EnrolledCoordinators(_message.Message):
     @_builtins.property
     def ca_pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pins of the trusted cluster CAs, starting with the issuing CA. An agent whose credentials differ renews its
-        certificate. Since 0.13.
+        certificate.
         """
 
     def __init__(
@@ -1207,7 +1191,7 @@ class JournalHead(_message.Message):
     """The location of the data directory when a coordinator last admitted the agent: the boot ID, device and inode."""
     @_builtins.property
     def coordinator_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Coordinator addresses without IDs, as stored by earlier versions. This field is read but no longer written."""
+        """Coordinator addresses without IDs, which a stored journal may have. This field is only read."""
 
     @_builtins.property
     def coordinators(self) -> _containers.RepeatedCompositeFieldContainer[Global___LearnedCoordinator]:
@@ -1276,7 +1260,7 @@ class MeasureVolumesRequest(_message.Message):
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
     PROFILE_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     profile_timeout_s: _builtins.float
-    """If set, the agent returns only `profiles`, and reads directories for at most this long. Since 0.12."""
+    """If set, the agent returns only `profiles`, and reads directories for at most this long."""
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1349,7 +1333,7 @@ class MeasureVolumesResponse(_message.Message):
 
     @_builtins.property
     def profiles(self) -> _containers.MessageMap[_builtins.str, _objects_pb2.VolumeProfile]:
-        """By volume ID. Since 0.12."""
+        """By volume ID."""
 
     def __init__(
         self,
@@ -1499,7 +1483,7 @@ class FindImageRequest(_message.Message):
     head_only: _builtins.bool
     """With `in_registry`, send a HEAD request, which returns no platforms."""
     layout_only: _builtins.bool
-    """Return only `layout`. With `in_registry`, the registry is queried if the node lacks the image. Since 0.13."""
+    """Return only `layout`. With `in_registry`, the registry is queried if the node lacks the image."""
     pushed_digest: _builtins.str
     """With `layout_only`, describe this version of a pushed image."""
     @_builtins.property

@@ -144,14 +144,14 @@ class AgentLogServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReadLogHistory(self, request, context):
-        """Stream the existing output of all attempts on this node in time order, including retained logs. Added in 0.5.
+        """Stream the existing output of all attempts on this node in time order, including retained logs.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def FindLogOwner(self, request, context):
-        """Return the workload of a task whose logs are on this node, or NOT_FOUND. Added in 0.5.
+        """Return the workload of a task whose logs are on this node, or NOT_FOUND.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -270,8 +270,8 @@ class AgentLogService:
 
 
 class AgentExecServiceStub:
-    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService; older agents do not support it.
-    `started.node_id` is the ID of the agent's node.
+    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService. `started.node_id` is the ID of
+    the agent's node.
     """
 
     def __init__(self, channel):
@@ -328,8 +328,8 @@ class AgentExecServiceStub:
 
 
 class AgentExecServiceServicer:
-    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService; older agents do not support it.
-    `started.node_id` is the ID of the agent's node.
+    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService. `started.node_id` is the ID of
+    the agent's node.
     """
 
     def ExecTask(self, request_iterator, context):
@@ -339,15 +339,13 @@ class AgentExecServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ForwardPort(self, request_iterator, context):
-        """Agents before 0.6 do not support this method.
-        """
+        """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExecTaskAsUser(self, request_iterator, context):
-        """Agents before 0.7 do not support this method or the following methods.
-        """
+        """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -383,7 +381,7 @@ class AgentExecServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FindImage(self, request, context):
-        """Look up the registry digest of an image. A local image that has one is kept even if its tag moves. Since 0.12.
+        """Look up the registry digest of an image. A local image that has one is kept even if its tag moves.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -446,8 +444,8 @@ def add_AgentExecServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentExecService:
-    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService; older agents do not support it.
-    `started.node_id` is the ID of the agent's node.
+    """Runs commands inside tasks. Agents serve this on the same address as AgentLogService. `started.node_id` is the ID of
+    the agent's node.
     """
 
     @staticmethod
@@ -695,8 +693,7 @@ class AgentExecService:
 
 
 class AgentVolumeServiceStub:
-    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another. Served by
-    agents since 0.3.
+    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another.
     """
 
     def __init__(self, channel):
@@ -733,8 +730,7 @@ class AgentVolumeServiceStub:
 
 
 class AgentVolumeServiceServicer:
-    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another. Served by
-    agents since 0.3.
+    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another.
     """
 
     def MeasureVolumes(self, request, context):
@@ -744,7 +740,7 @@ class AgentVolumeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FindDatabases(self, request, context):
-        """Search a volume or a host directory for databases. Since 0.13.
+        """Search a volume or a host directory for databases.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -766,7 +762,7 @@ class AgentVolumeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreVolume(self, request, context):
-        """Restore a volume from the trash under a new ID. Idempotent. Since 0.4.
+        """Restore a volume from the trash under a new ID. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -809,8 +805,7 @@ def add_AgentVolumeServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentVolumeService:
-    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another. Served by
-    agents since 0.3.
+    """Manages the volumes on a node. To move a volume, a coordinator relays the data from one agent to another.
     """
 
     @staticmethod
@@ -950,8 +945,7 @@ class AgentVolumeService:
 
 
 class AgentPortServiceStub:
-    """Tests task ports from the task's own node, which can always reach them, even if they are private. Served by agents
-    since 0.3.
+    """Tests task ports from the task's own node, which can always reach them, even if they are private.
     """
 
     def __init__(self, channel):
@@ -973,8 +967,7 @@ class AgentPortServiceStub:
 
 
 class AgentPortServiceServicer:
-    """Tests task ports from the task's own node, which can always reach them, even if they are private. Served by agents
-    since 0.3.
+    """Tests task ports from the task's own node, which can always reach them, even if they are private.
     """
 
     def TryTaskPort(self, request, context):
@@ -985,7 +978,7 @@ class AgentPortServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ProbeTrialPorts(self, request, context):
-        """Connect to the temporary listeners of coordinators. See ClusterService.FreePorts. Since 0.7.
+        """Connect to the temporary listeners of coordinators. See ClusterService.FreePorts.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1013,8 +1006,7 @@ def add_AgentPortServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentPortService:
-    """Tests task ports from the task's own node, which can always reach them, even if they are private. Served by agents
-    since 0.3.
+    """Tests task ports from the task's own node, which can always reach them, even if they are private.
     """
 
     @staticmethod

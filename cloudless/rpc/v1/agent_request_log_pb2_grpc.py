@@ -26,8 +26,7 @@ if _version_not_supported:
 
 
 class AgentRequestLogServiceStub:
-    """Served by agents since 0.14.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
         """Constructor.
@@ -48,8 +47,7 @@ class AgentRequestLogServiceStub:
 
 
 class AgentRequestLogServiceServicer:
-    """Served by agents since 0.14.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def ReadStoredRequests(self, request, context):
         """Missing associated documentation comment in .proto file."""
@@ -86,8 +84,7 @@ def add_AgentRequestLogServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentRequestLogService:
-    """Served by agents since 0.14.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     @staticmethod
     def ReadStoredRequests(request,

@@ -39,9 +39,7 @@ class PoolSnapshot(_message.Message):
     undo: _builtins.bool
     label: _builtins.str
     age_ms: _builtins.int
-    """Since 0.12."""
     is_current: _builtins.bool
-    """Since 0.13."""
     def __init__(
         self,
         *,
@@ -75,7 +73,7 @@ class PoolProgress(_message.Message):
     done: _builtins.bool
     """Set in the last message of a successful operation."""
     replayed_until_ms: _builtins.int
-    """The time of the last commit that a clone has replayed, or 0. Since 0.13."""
+    """The time of the last commit that a clone has replayed, or 0."""
     replay_error: _builtins.str
     def __init__(
         self,
@@ -161,9 +159,9 @@ class CloneSnapshotRequest(_message.Message):
     volume_id: _builtins.str
     snapshot_id: _builtins.str
     is_other_volume: _builtins.bool
-    """The directory belongs to another volume, so the snapshot remains the standby of its own volume. Since 0.12."""
+    """The directory belongs to another volume, so the snapshot remains the standby of its own volume."""
     wal_stream_id: _builtins.str
-    """Replay the log that this node has received. After an error, the clone is the unchanged snapshot. Since 0.13."""
+    """Replay the log that this node has received. After an error, the clone is the unchanged snapshot."""
     @_builtins.property
     def directory(self) -> _objects_pb2.HeldVolume: ...
     @_builtins.property
@@ -196,7 +194,7 @@ class ListPoolSnapshotsRequest(_message.Message):
     agent_id: _builtins.str
     @_builtins.property
     def compared_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The volumes for whose snapshots the agent determines `is_current`. Since 0.13."""
+        """The volumes for whose snapshots the agent determines `is_current`."""
 
     def __init__(
         self,
@@ -219,7 +217,7 @@ class ListPoolSnapshotsResponse(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     IS_DOWNLOADING_FIELD_NUMBER: _builtins.int
     is_downloading: _builtins.bool
-    """The node is still downloading an image or folder that it needs to take over a volume. Since 0.13."""
+    """The node is still downloading an image or folder that it needs to take over a volume."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___PoolSnapshot]: ...
     def __init__(
@@ -277,7 +275,7 @@ class OfferSnapshotRequest(_message.Message):
     target_node_id: _builtins.str
     """The node that may call `SendSnapshot` while the token is valid."""
     base_volume_id: _builtins.str
-    """A previous directory of the volume, whose snapshots can also be the parent. Since 0.12."""
+    """A previous directory of the volume, whose snapshots can also be the parent."""
     @_builtins.property
     def existing_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The snapshots of `volume_id` and `base_volume_id` that the receiver already has."""
@@ -311,7 +309,7 @@ class SnapshotOffer(_message.Message):
     parent_id: _builtins.str
     """The snapshot that an incremental stream is based on. Empty for a full copy."""
     parent_volume_id: _builtins.str
-    """The directory that the parent was taken from. If empty, it is the snapshot's own directory. Since 0.12."""
+    """The directory that the parent was taken from. If empty, it is the snapshot's own directory."""
     def __init__(
         self,
         *,

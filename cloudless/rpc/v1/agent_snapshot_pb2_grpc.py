@@ -26,9 +26,9 @@ if _version_not_supported:
 
 
 class AgentSnapshotServiceStub:
-    """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
-    response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
-    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
+    """An agent rejects a request whose `agent_id` belongs to another data directory. Every response stream carries at least
+    one message per second. If a stream breaks, the agent stops the operation. A capture or a download from another agent
+    continues for two minutes, so that a new leader can adopt it.
     """
 
     def __init__(self, channel):
@@ -80,9 +80,9 @@ class AgentSnapshotServiceStub:
 
 
 class AgentSnapshotServiceServicer:
-    """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
-    response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
-    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
+    """An agent rejects a request whose `agent_id` belongs to another data directory. Every response stream carries at least
+    one message per second. If a stream breaks, the agent stops the operation. A capture or a download from another agent
+    continues for two minutes, so that a new leader can adopt it.
     """
 
     def ConvertVolume(self, request, context):
@@ -194,9 +194,9 @@ def add_AgentSnapshotServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentSnapshotService:
-    """Served by agents since 0.10. An agent rejects a request whose `agent_id` belongs to another data directory. Every
-    response stream carries at least one message per second. If a stream breaks, the agent stops the operation.
-    Since 0.12, a capture or a download from another agent continues for two minutes, so that a new leader can adopt it.
+    """An agent rejects a request whose `agent_id` belongs to another data directory. Every response stream carries at least
+    one message per second. If a stream breaks, the agent stops the operation. A capture or a download from another agent
+    continues for two minutes, so that a new leader can adopt it.
     """
 
     @staticmethod

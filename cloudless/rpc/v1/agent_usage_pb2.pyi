@@ -131,7 +131,7 @@ class SavedUsageHistory(_message.Message):
         metric: _builtins.str
         last_minute: _builtins.int
         packed: _builtins.bytes
-        """The compressed values, which replace `hour` and `day` from feature level 0.14 on."""
+        """The compressed values. A stored series may have `hour` and `day` instead."""
         @_builtins.property
         def hour(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]: ...
         @_builtins.property

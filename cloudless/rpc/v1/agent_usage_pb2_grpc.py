@@ -26,8 +26,7 @@ if _version_not_supported:
 
 
 class AgentUsageServiceStub:
-    """Served by agents since 0.11.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
         """Constructor.
@@ -48,8 +47,7 @@ class AgentUsageServiceStub:
 
 
 class AgentUsageServiceServicer:
-    """Served by agents since 0.11.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def ReadRecordedUsage(self, request, context):
         """Missing associated documentation comment in .proto file."""
@@ -58,7 +56,7 @@ class AgentUsageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SurveyDisks(self, request, context):
-        """Measure what uses the node's disks. Since 0.13.
+        """Measure what uses the node's disks.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -86,8 +84,7 @@ def add_AgentUsageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentUsageService:
-    """Served by agents since 0.11.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     @staticmethod
     def ReadRecordedUsage(request,

@@ -27,7 +27,7 @@ if _version_not_supported:
 
 
 class AgentWalServiceStub:
-    """Served by agents since 0.13. All calls are idempotent.
+    """All calls are idempotent.
     """
 
     def __init__(self, channel):
@@ -64,7 +64,7 @@ class AgentWalServiceStub:
 
 
 class AgentWalServiceServicer:
-    """Served by agents since 0.13. All calls are idempotent.
+    """All calls are idempotent.
     """
 
     def ConfigureWalSource(self, request, context):
@@ -139,7 +139,7 @@ def add_AgentWalServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentWalService:
-    """Served by agents since 0.13. All calls are idempotent.
+    """All calls are idempotent.
     """
 
     @staticmethod

@@ -118,22 +118,22 @@ class PushArtifactRequest(_message.Message):
         image_id: _builtins.str
         """Images only: the image ID in the source Docker engine."""
         preferred_node_id: _builtins.str
-        """The node that FindImageLayers returned. It receives the first copy if it is available. Since 0.8."""
+        """The node that FindImageLayers returned. It receives the first copy if it is available."""
         built: _builtins.bool
-        """Set if `up` has built the image. Since 0.13."""
+        """Set if `up` has built the image."""
         pending: _builtins.bool
-        """Store the version without making it the newest version. See Upload. Since 0.14."""
+        """Store the version without making it the newest version. See Upload."""
         @_builtins.property
         def avoided_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """Nodes on which earlier attempts failed."""
 
         @_builtins.property
         def task_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-            """StageImage only: the nodes that will probably run the image. They load the layers into Docker. Since 0.12."""
+            """StageImage only: the nodes that will probably run the image. They load the layers into Docker."""
 
         @_builtins.property
         def staged_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-            """The nodes that the last StageImage call returned. Since 0.12."""
+            """The nodes that the last StageImage call returned."""
 
         def __init__(
             self,
@@ -447,7 +447,7 @@ class Artifact(_message.Message):
     lost: _builtins.bool
     """Whether no node of the cluster stores the artifact, not even a node that is currently unreachable."""
     built: _builtins.bool
-    """Whether `up` has built the image, so that it is deleted once it is unused. Since 0.13."""
+    """Whether `up` has built the image, so that it is deleted once it is unused."""
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 8 reachable nodes that store the artifact."""
@@ -458,11 +458,11 @@ class Artifact(_message.Message):
 
     @_builtins.property
     def required_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The nodes that store a retained version of which no other reachable, undrained node has a copy. Since 0.12."""
+        """The nodes that store a retained version of which no other reachable, undrained node has a copy."""
 
     @_builtins.property
     def needed_by_backups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Descriptions of the backups that need a version of the image. Since 0.14."""
+        """Descriptions of the backups that need a version of the image."""
 
     def __init__(
         self,
@@ -825,7 +825,7 @@ class InspectArtifactRequest(_message.Message):
     """Default: "default"."""
     digest: _builtins.str
     head_bytes: _builtins.int
-    """The maximum size of each message for `heads`. Default: 16. At most 1 MiB is returned. Since 0.12."""
+    """The maximum size of each message for `heads`. Default: 16. At most 1 MiB is returned."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     @_builtins.property
@@ -1003,16 +1003,16 @@ class ReceiveArtifactRequest(_message.Message):
         store_id: _builtins.str
         """See ReportArtifactsResponse.store_id."""
         must_load: _builtins.bool
-        """Reject the image unless Docker has space for it too. `stage.preload` implies this. Since 0.14."""
+        """Reject the image unless Docker has space for it too. `stage.preload` implies this."""
         @_builtins.property
         def artifact(self) -> Global___ArtifactRef: ...
         @_builtins.property
         def readable_images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactRef]:
-            """Images that the pushing user may read. Their blobs do not have to be sent. Since 0.8."""
+            """Images that the pushing user may read. Their blobs do not have to be sent."""
 
         @_builtins.property
         def stage(self) -> Global___ImageStage:
-            """Set if the artifact comes from StageImage. Since 0.12."""
+            """Set if the artifact comes from StageImage."""
 
         def __init__(
             self,

@@ -111,7 +111,7 @@ class ArtifactServiceServicer:
     def StageImage(self, request_iterator, context):
         """Upload the bottom layers of an image before it is pushed, as an image of their own. The messages are those of
         PushArtifact, but nothing is recorded, and `pushed` has only the IDs of the nodes that received the layers. These
-        nodes delete the layers after 15 minutes unless a later upload contains them. Since 0.12.
+        nodes delete the layers after 15 minutes unless a later upload contains them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -119,7 +119,7 @@ class ArtifactServiceServicer:
 
     def FindImageLayers(self, request, context):
         """Find the layers of an image that a push does not have to send, because a node has them in a namespace that the
-        caller may access. Since 0.8.
+        caller may access.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -132,14 +132,14 @@ class ArtifactServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListUnreferencedImages(self, request, context):
-        """List the pushed images that no workload, workload revision or task references. Since 0.5.
+        """List the pushed images that no workload, workload revision or task references.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def LimitKeptReleases(self, request, context):
-        """Set how many releases of a Compose project keep their images. The leader then deletes the others. Since 0.14.
+        """Set how many releases of a Compose project keep their images. The leader then deletes the others.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,14 +174,14 @@ class ArtifactServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListRegistryImages(self, request, context):
-        """Used by agents to learn which of the images that they pulled are still needed. Since 0.5.
+        """Used by agents to learn which of the images that they pulled are still needed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListRemovableImages(self, request, context):
-        """Used by agents that are low on disk space. Since 0.14.
+        """Used by agents that are low on disk space.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -587,7 +587,7 @@ class ArtifactService:
 
 
 class AgentArtifactServiceStub:
-    """Transfers artifacts between agents and coordinators. Served by agents since 0.3.
+    """Transfers artifacts between agents and coordinators.
     """
 
     def __init__(self, channel):
@@ -614,7 +614,7 @@ class AgentArtifactServiceStub:
 
 
 class AgentArtifactServiceServicer:
-    """Transfers artifacts between agents and coordinators. Served by agents since 0.3.
+    """Transfers artifacts between agents and coordinators.
     """
 
     def ReceiveArtifact(self, request_iterator, context):
@@ -632,7 +632,7 @@ class AgentArtifactServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FindStoredLayers(self, request, context):
-        """Find layers in the given images. Images that the node does not store are skipped. Since 0.8.
+        """Find layers in the given images. Images that the node does not store are skipped.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -665,7 +665,7 @@ def add_AgentArtifactServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentArtifactService:
-    """Transfers artifacts between agents and coordinators. Served by agents since 0.3.
+    """Transfers artifacts between agents and coordinators.
     """
 
     @staticmethod

@@ -99,7 +99,7 @@ class StoreBackupResponse(_message.Message):
 
     @_builtins.property
     def copied_to(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The other coordinators that have stored a copy, and the errors of failed copies. Since 0.9."""
+        """The other coordinators that have stored a copy, and the errors of failed copies."""
 
     def __init__(
         self,

@@ -110,7 +110,7 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CopyBackup(self, request, context):
-        """Used by a coordinator to have another coordinator download and keep a backup from its data directory. Since 0.9.
+        """Used by a coordinator to have another coordinator download and keep a backup from its data directory.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

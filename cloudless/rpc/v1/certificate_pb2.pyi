@@ -162,12 +162,12 @@ class SetCertificateRequest(_message.Message):
     private_key: _builtins.str
     """The unencrypted private key in PEM format. It can be omitted if `chain` contains the key."""
     create_only: _builtins.bool
-    """Fail with a conflict instead of replacing a certificate. Since 0.12."""
+    """Fail with a conflict instead of replacing a certificate."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
     def required_hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Reject the certificate unless it is valid for all of these host names. Since 0.12."""
+        """Reject the certificate unless it is valid for all of these host names."""
 
     def __init__(
         self,
@@ -199,7 +199,7 @@ class SetCertificateResponse(_message.Message):
     changed: _builtins.bool
     """False if the same certificate was already stored under this name."""
     lacks_intermediates: _builtins.bool
-    """True if the chain seems to lack its intermediate certificates, so that most clients will reject it. Since 0.12."""
+    """True if the chain seems to lack its intermediate certificates, so that most clients will reject it."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property

@@ -193,7 +193,7 @@ class GetStatusResponse(_message.Message):
     backup_missing: _builtins.bool
     """Whether the file of the last scheduled backup no longer exists."""
     drill: _builtins.bool
-    """Whether this cluster is a recovery drill of the cluster that has the same ID. Since 0.15."""
+    """Whether this cluster is a recovery drill of the cluster that has the same ID."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -230,7 +230,7 @@ class GetStatusResponse(_message.Message):
 
     @_builtins.property
     def silences(self) -> _containers.RepeatedCompositeFieldContainer[_problem_pb2.ActiveSilence]:
-        """The active silences. A user who is restricted to namespaces sees only the silences of those. Since 0.12."""
+        """The active silences. A user who is restricted to namespaces sees only the silences of those."""
 
     def __init__(
         self,
@@ -536,7 +536,7 @@ class GetFormationResponse(_message.Message):
     common_ports_freed: _builtins.bool
     """See ClusterRecord."""
     version: _builtins.str
-    """The coordinator's version, which a spare cannot store in etcd. Since 0.12."""
+    """The coordinator's version, which a spare cannot store in etcd."""
     @_builtins.property
     def founders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The sorted API addresses of the expected initial coordinators. Set only with bootstrap-expect."""

@@ -281,7 +281,7 @@ class ClusterServiceServicer:
     def FreePorts(self, request, context):
         """Move the coordinators from the ports 8080, 8081, 9090 and 3000 to the ports 7380 to 7383. Fails with ABORTED, and
         changes nothing, unless all coordinators and agents can reach the new ports. The coordinators restart one at a time
-        after the response. Idempotent. Since 0.7.
+        after the response. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

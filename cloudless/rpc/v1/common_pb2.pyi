@@ -167,9 +167,9 @@ class Problem(_message.Message):
     workload: _builtins.str
     """The workload that has the problem, as `namespace/name`. Empty if the problem does not belong to one workload."""
     reason_code: _builtins.str
-    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors. Since 0.12."""
+    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors."""
     line: _builtins.int
-    """The line of a syntax error, or 0. Since 0.12."""
+    """The line of a syntax error, or 0."""
     def __init__(
         self,
         *,
@@ -209,15 +209,15 @@ class ErrorDetail(_message.Message):
     retryable: _builtins.bool
     coordinator_id: _builtins.str
     reason_code: _builtins.str
-    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors. Since 0.12."""
+    """Identifies the cause for programs, as `CODE` or `CODE/SUBJECT`. Empty for most errors."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
         """The problems of an invalid request or invalid settings."""
 
     @_builtins.property
     def manifest_problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
-        """The problems of manifests that were rejected with another code, such as "conflict" or "denied". They are not in
-        `problems`, because clients before 0.6 would print them instead of `message` and omit their workloads.
+        """The problems of manifests that were rejected with another code, such as "conflict" or "denied". They are not
+        repeated in `problems`.
         """
 
     def __init__(
@@ -307,7 +307,7 @@ Global___ProbeTrialPortsResponse: _TypeAlias = ProbeTrialPortsResponse  # noqa: 
 @_typing.final
 class Upload(_message.Message):
     """A version that `compose up` has stored for its release. A pending version becomes the newest version only in the
-    transaction of that release, so an abandoned deployment has no effect. Since 0.14.
+    transaction of that release, so an abandoned deployment has no effect.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

@@ -137,8 +137,8 @@ class PlanComposeResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The changes that are probably mistakes. DeployCompose also lists them in `confirmations`, unless the
-        project sets `confirmRisks: false`. Since 0.13.
+        """The changes that are probably mistakes. DeployCompose also lists them in `confirmations`, unless the project sets
+        `confirmRisks: false`.
         """
 
     def __init__(

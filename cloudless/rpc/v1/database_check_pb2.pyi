@@ -106,7 +106,7 @@ class CheckDatabasesResponse(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """What the user should do after the deployment. Since 0.14."""
+        """What the user should do after the deployment."""
 
     def __init__(
         self,
@@ -143,7 +143,7 @@ class DatabaseRisk(_message.Message):
     can_upgrade: _builtins.bool
     """StartDataUpgrades can convert the data."""
     opens_data: _builtins.bool
-    """The new version uses the data without a conversion, but needs preparation or prevents a rollback. Since 0.14."""
+    """The new version uses the data without a conversion, but needs preparation or prevents a rollback."""
     def __init__(
         self,
         *,
@@ -182,10 +182,10 @@ class ImageLayout(_message.Message):
     upgrades_data: _builtins.bool
     """Whether the image converts the data of older versions when it starts."""
     c_library: _builtins.str
-    """The C library of PostgreSQL, "glibc" or "musl", and the release of its distribution. Since 0.14."""
+    """The C library of PostgreSQL, "glibc" or "musl", and the release of its distribution."""
     system_release: _builtins.str
     engine: _builtins.str
-    """"MySQL", "MariaDB" or "MongoDB", and its version without the patch level. Since 0.14."""
+    """"MySQL", "MariaDB" or "MongoDB", and its version without the patch level."""
     engine_series: _builtins.str
     @_builtins.property
     def volume_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -225,7 +225,7 @@ class FindDatabasesRequest(_message.Message):
     """Also search for SQLite files, which takes longer."""
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The paths in the volume to check for data. Since 0.14."""
+        """The paths in the volume to check for data."""
 
     def __init__(
         self,
@@ -305,7 +305,7 @@ class FindDatabasesResponse(_message.Message):
     @_builtins.property
     def has_files(self) -> _containers.ScalarMap[_builtins.str, _builtins.bool]:
         """For each requested path, whether it is a directory with a nonempty file, or a file that differs from the pushed
-        folder. A path that could not be checked is omitted. Since 0.14.
+        folder. A path that could not be checked is omitted.
         """
 
     def __init__(
@@ -339,7 +339,7 @@ class StartDataUpgradesRequest(_message.Message):
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
     def uploads(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.Upload]:
-        """As in ApplyWorkloadRequest, but the versions stay pending. Since 0.14."""
+        """As in ApplyWorkloadRequest, but the versions stay pending."""
 
     def __init__(
         self,

@@ -91,7 +91,7 @@ class ListEventsRequest(_message.Message):
     limit: _builtins.int
     """The number of most recent events to return, up to 1000. 0 selects the default of 100."""
     namespace: _builtins.str
-    """Return only the events of the objects in this namespace. Events of deleted tasks are omitted. Since 0.11."""
+    """Return only the events of the objects in this namespace. Events of deleted tasks are omitted."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(

@@ -61,7 +61,7 @@ class EventServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListAuditEvents(self, request, context):
-        """List the audit trail of up to 90 days, oldest first. Since 0.13.
+        """List the audit trail of up to 90 days, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

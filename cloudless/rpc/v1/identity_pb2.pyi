@@ -751,7 +751,7 @@ class CreateCiCredentialRequest(_message.Message):
     """A certificate signing request for a new key. The private key is the credential's secret."""
     previews_max: _builtins.int
     """The number of previews that the credential may have at a time. Required if an entry of `namespaces` has the form
-    `PROJECT--*`, which grants access only to the previews of that project. Since 0.12.
+    `PROJECT--*`, which grants access only to the previews of that project.
     """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...

@@ -184,7 +184,7 @@ class IdentityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateCiCredential(self, request, context):
-        """Register a public key as a CI credential, which is an identity of the kind `ci`. Requires feature level 0.6.
+        """Register a public key as a CI credential, which is an identity of the kind `ci`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -463,9 +463,9 @@ class SetNetworkRequest(_message.Message):
     clear_trusted_proxies: _builtins.bool
     clear_proxy_protocol_from: _builtins.bool
     encryption: _builtins.str
-    """"on" or "off". After "on", poll `settings.encryption.state` until it is no longer "testing". Since 0.12."""
+    """"on" or "off". After "on", poll `settings.encryption.state` until it is no longer "testing"."""
     rotate_keys: _builtins.bool
-    """Replace the WireGuard keys of all nodes. Since 0.12."""
+    """Replace the WireGuard keys of all nodes."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -478,11 +478,11 @@ class SetNetworkRequest(_message.Message):
 
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Replaces the existing trusted proxies. Requires feature level 0.7."""
+        """Replaces the existing trusted proxies."""
 
     @_builtins.property
     def proxy_protocol_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Replaces the existing ranges that may send a PROXY protocol header. Requires feature level 0.7."""
+        """Replaces the existing ranges that may send a PROXY protocol header."""
 
     def __init__(
         self,
@@ -662,22 +662,22 @@ class IngressRoute(_message.Message):
     """ACME, INTERNAL or OWN. Empty for plain HTTP."""
     certificate_state: _builtins.str
     state: _builtins.str
-    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE. Since 0.14,
-    a route in maintenance has the state MAINTENANCE instead of READY or NO_TASK.
+    """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE. A route in
+    maintenance has the state MAINTENANCE instead of READY or NO_TASK.
     """
     auth_service: _builtins.str
-    """The name of the service that authenticates requests, as NAMESPACE/NAME. Since 0.12."""
+    """The name of the service that authenticates requests, as NAMESPACE/NAME."""
     @_builtins.property
     def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The address ranges of the clients that may use the route. Empty if all clients may. Since 0.12."""
+        """The address ranges of the clients that may use the route. Empty if all clients may."""
 
     @_builtins.property
     def maintenance(self) -> _objects_pb2.MaintenanceSwitch:
-        """Absent unless the route is in maintenance. Since 0.14."""
+        """Absent unless the route is in maintenance."""
 
     @_builtins.property
     def traffic(self) -> Global___RouteTraffic:
-        """Absent unless it was requested and a proxy has measured it. Since 0.14."""
+        """Absent unless it was requested and a proxy has measured it."""
 
     def __init__(
         self,
@@ -765,7 +765,7 @@ class ListRoutesRequest(_message.Message):
     limit: _builtins.int
     page_token: _builtins.str
     traffic: _builtins.bool
-    """Whether to query the proxies for the traffic of each route. Since 0.14."""
+    """Whether to query the proxies for the traffic of each route."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -820,7 +820,7 @@ class ListRoutesResponse(_message.Message):
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRoute]: ...
     @_builtins.property
     def missing_proxies(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The reason for each proxy node whose traffic is not included. Since 0.14."""
+        """The reason for each proxy node whose traffic is not included."""
 
     def __init__(
         self,
@@ -910,7 +910,6 @@ class ProxyNode(_message.Message):
     """The proxy's HTTP port, or 0 if it is not listening."""
     https_port: _builtins.int
     offline: _builtins.bool
-    """Since 0.12."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The node's addresses or host names, starting with the advertised address."""

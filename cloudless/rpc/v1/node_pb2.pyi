@@ -256,7 +256,7 @@ class UpdateNodeRequest(_message.Message):
     """
     create: _builtins.bool
     """Create the node's record if its agent has not connected yet, so that labels and taints apply before the node gets
-    its first task. Since 0.5.
+    its first task.
     """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...

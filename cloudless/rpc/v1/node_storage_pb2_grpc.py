@@ -50,14 +50,14 @@ class NodeStorageServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def RelayRepositoryOperation(self, request, context):
-        """Used by agents to access the repository of a running backup, verification or restore. Since 0.9.
+        """Used by agents to access the repository of a running backup, verification or restore.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RelocateRepository(self, request, context):
-        """Record that a repository's files have been copied to another node, which stores it from now on. Since 0.12.
+        """Record that a repository's files have been copied to another node, which stores it from now on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -143,8 +143,7 @@ class NodeStorageService:
 
 
 class AgentStorageServiceStub:
-    """Served by agents since 0.9.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
         """Constructor.
@@ -160,8 +159,7 @@ class AgentStorageServiceStub:
 
 
 class AgentStorageServiceServicer:
-    """Served by agents since 0.9.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def RunRepositoryOperation(self, request, context):
         """Missing associated documentation comment in .proto file."""
@@ -186,8 +184,7 @@ def add_AgentStorageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AgentStorageService:
-    """Served by agents since 0.9.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     @staticmethod
     def RunRepositoryOperation(request,

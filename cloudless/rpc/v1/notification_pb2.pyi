@@ -142,7 +142,7 @@ class DestinationInfo(_message.Message):
     paused: _builtins.bool
     """Whether nothing is sent, because this is a drill, or because heartbeats wait until a recovered cluster is resumed."""
     image_updates: _builtins.bool
-    """Whether the destination receives a daily summary of image updates. Since 0.12."""
+    """Whether the destination receives a daily summary of image updates."""
     def __init__(
         self,
         *,

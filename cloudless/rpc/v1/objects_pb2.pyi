@@ -265,9 +265,9 @@ class _RestorePhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestoreP
     RESTORE_PHASE_FAILED: _RestorePhase.ValueType  # 4
     """The restore failed or was canceled, and the volume is unchanged."""
     RESTORE_PHASE_UNDOING: _RestorePhase.ValueType  # 1080
-    """The volume's tasks are being stopped to undo the completed restore. Since 0.12."""
+    """The volume's tasks are being stopped to undo the completed restore."""
     RESTORE_PHASE_UNDONE: _RestorePhase.ValueType  # 1081
-    """The volume uses its previous data again, and the restored data is a copy. Since 0.12."""
+    """The volume uses its previous data again, and the restored data is a copy."""
 
 class RestorePhase(_RestorePhase, metaclass=_RestorePhaseEnumTypeWrapper): ...
 
@@ -280,9 +280,9 @@ RESTORE_PHASE_COMPLETED: RestorePhase.ValueType  # 3
 RESTORE_PHASE_FAILED: RestorePhase.ValueType  # 4
 """The restore failed or was canceled, and the volume is unchanged."""
 RESTORE_PHASE_UNDOING: RestorePhase.ValueType  # 1080
-"""The volume's tasks are being stopped to undo the completed restore. Since 0.12."""
+"""The volume's tasks are being stopped to undo the completed restore."""
 RESTORE_PHASE_UNDONE: RestorePhase.ValueType  # 1081
-"""The volume uses its previous data again, and the restored data is a copy. Since 0.12."""
+"""The volume uses its previous data again, and the restored data is a copy."""
 Global___RestorePhase: _TypeAlias = RestorePhase  # noqa: Y015
 
 class _ImagePullPolicy:
@@ -896,13 +896,13 @@ class ClusterRecord(_message.Message):
     lowered.
     """
     common_ports_freed: _builtins.bool
-    """Whether all coordinators must use the ports 7380 to 7383 instead of 8080, 8081, 9090 and 3000. Since 0.7."""
+    """Whether all coordinators must use the ports 7380 to 7383 instead of 8080, 8081, 9090 and 3000."""
     automation_paused: _builtins.bool
-    """Whether backups, schedules, heartbeats and DNS updates are paused after a recovery. Since 0.9."""
+    """Whether backups, schedules, heartbeats and DNS updates are paused after a recovery."""
     recovering: _builtins.bool
-    """Whether tasks wait until the images and volumes of a restored cluster have been downloaded. Since 0.9."""
+    """Whether tasks wait until the images and volumes of a restored cluster have been downloaded."""
     restored_from: _builtins.str
-    """The backup target that the cluster was restored from, and the time of that backup. Since 0.9."""
+    """The backup target that the cluster was restored from, and the time of that backup."""
     restored_state_at_ms: _builtins.int
     drill: _builtins.bool
     """Whether the cluster was restored for a drill, which isolates its tasks and cannot be resumed."""
@@ -910,7 +910,7 @@ class ClusterRecord(_message.Message):
     """When an admin last ended the pause after a recovery."""
     @_builtins.property
     def skipped_periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedPeriod]:
-        """The periods that the recoveries before the last one have skipped. Since 0.13."""
+        """The periods that the recoveries before the last one have skipped."""
 
     def __init__(
         self,
@@ -1086,7 +1086,7 @@ class AutopilotWait(_message.Message):
     subject: _builtins.str
     reason: _builtins.str
     reason_code: _builtins.str
-    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages."""
     def __init__(
         self,
         *,
@@ -1116,7 +1116,7 @@ class AutopilotStatus(_message.Message):
     doing: _builtins.str
     since_ms: _builtins.int
     voters_peak: _builtins.int
-    """The highest number of voters that the cluster has had, or 0 if it is not recorded yet. Since 0.12."""
+    """The highest number of voters that the cluster has had, or 0 if it is not recorded yet."""
     @_builtins.property
     def waits(self) -> _containers.RepeatedCompositeFieldContainer[Global___AutopilotWait]: ...
     @_builtins.property
@@ -1335,7 +1335,7 @@ class NodeSpec(_message.Message):
     drain_until_ms: _builtins.int
     """The wall-clock time at which the node's tasks are stopped regardless of availability. 0 means no deadline."""
     drain_since_ms: _builtins.int
-    """The time at which the drain started, or 0 if it is unknown. Since 0.12."""
+    """The time at which the drain started, or 0 if it is unknown."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1346,15 +1346,15 @@ class NodeSpec(_message.Message):
 
     @_builtins.property
     def trashed_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of persistent volumes that the node's agent must move or has moved to its trash. Since 0.4."""
+        """The IDs of persistent volumes that the node's agent must move or has moved to its trash."""
 
     @_builtins.property
     def trashed_hostnames(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashedHostnames]:
-        """The host names that belong to the volumes in the trash. Since 0.13."""
+        """The host names that belong to the volumes in the trash."""
 
     @_builtins.property
     def dismissed_copies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the copies that the node stored when a user deleted their volume. Since 0.14."""
+        """The IDs of the copies that the node stored when a user deleted their volume."""
 
     def __init__(
         self,
@@ -1468,9 +1468,9 @@ class NodeInfo(_message.Message):
     stale: _builtins.bool
     """Whether this information comes from a restored backup and the agent has not connected since the restore."""
     memory_reserve_mb: _builtins.int
-    """The memory that the node reserves for the system. It is not included in `capacity`. Since 0.5."""
+    """The memory that the node reserves for the system. It is not included in `capacity`."""
     memory_used_percent: _builtins.int
-    """The share of the host's memory that is in use, in steps of 5. 0 means unknown. Since 0.13."""
+    """The share of the host's memory that is in use, in steps of 5. 0 means unknown."""
     @_builtins.property
     def capacity(self) -> Global___Resources: ...
     @_builtins.property
@@ -1493,7 +1493,7 @@ class NodeInfo(_message.Message):
 
     @_builtins.property
     def trash(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashedVolume]:
-        """Deleted volumes that the node retains, and those that it recently purged before they expired. Since 0.4."""
+        """Deleted volumes that the node retains, and those that it recently purged before they expired."""
 
     @_builtins.property
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1505,11 +1505,11 @@ class NodeInfo(_message.Message):
 
     @_builtins.property
     def conditions(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeCondition]:
-        """The faults that the agent currently detects on the node. Since 0.5."""
+        """The faults that the agent currently detects on the node."""
 
     @_builtins.property
     def downloads(self) -> Global___DownloadReport:
-        """Unset if the agent does not report its downloads. The API does not return this field. Since 0.14."""
+        """Unset if the agent does not report its downloads. The API does not return this field."""
 
     def __init__(
         self,
@@ -1628,7 +1628,7 @@ class NodeCondition(_message.Message):
     """If the pool accepts no writes, the least time for which that had been the case when the condition was raised."""
     @_builtins.property
     def disk(self) -> Global___DiskDiagnosis:
-        """What fills the disk, if it is low on space. Since 0.14."""
+        """What fills the disk, if it is low on space."""
 
     def __init__(
         self,
@@ -1814,14 +1814,14 @@ class Probe(_message.Message):
     taken from the image if they are 0.
     """
     start_period_s: _builtins.float
-    """How long the failures of a readiness probe do not count toward `TaskObserved.readiness_failure`. Since 0.12."""
+    """How long the failures of a readiness probe do not count toward `TaskObserved.readiness_failure`."""
     prefers_image: _builtins.bool
-    """With kind TCP, use the image's HEALTHCHECK instead if the image has one. Since 0.12."""
+    """With kind TCP, use the image's HEALTHCHECK instead if the image has one."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def required_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the ports that must also accept connections before the task first becomes ready. Since 0.12."""
+        """The names of the ports that must also accept connections before the task first becomes ready."""
 
     def __init__(
         self,
@@ -1941,7 +1941,7 @@ class Volume(_message.Message):
     def driver_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def protect(self) -> Global___VolumeProtection:
-        """The protection that the manifest declares. Never set in the spec of a task. Since 0.10."""
+        """The protection that the manifest declares. Never set in the spec of a task."""
 
     def __init__(
         self,
@@ -2022,9 +2022,9 @@ class ArtifactVersion(_message.Message):
     image_id: _builtins.str
     """Images only: the image ID in the source Docker engine."""
     built: _builtins.bool
-    """Images only: set if `up` has built this version, which lets the image expire. Since 0.13."""
+    """Images only: set if `up` has built this version, which lets the image expire."""
     pending: _builtins.bool
-    """Set until a release selects this version. See Upload. Since 0.14."""
+    """Set until a release selects this version. See Upload."""
     @_builtins.property
     def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArtifactHolder]: ...
     def __init__(
@@ -2068,7 +2068,7 @@ class ArtifactRecord(_message.Message):
 
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Built images only: the volume directories to which this image was the last to write. Since 0.13."""
+        """Built images only: the volume directories to which this image was the last to write."""
 
     def __init__(
         self,
@@ -2173,17 +2173,17 @@ class VolumeRecord(_message.Message):
     replaced_id: _builtins.str
     """Image volumes only: the ID of the directory that was left on another node when this empty volume was created."""
     has_data: _builtins.bool
-    """Image volumes only: whether its agent has ever reported files in it. Since 0.15."""
+    """Image volumes only: whether its agent has ever reported files in it."""
     snapshot_error: _builtins.str
     chosen_at_ms: _builtins.int
-    """When a user first replaced the data on purpose, or 0 if the data may have started empty. Since 0.14."""
+    """When a user first replaced the data on purpose, or 0 if the data may have started empty."""
     @_builtins.property
     def move(self) -> Global___VolumeMove: ...
     @_builtins.property
     def restore(self) -> Global___VolumeRestore: ...
     @_builtins.property
     def protection(self) -> Global___VolumeProtection:
-        """Set if the volume must have a standby. This field and the following fields are stored from feature level 0.10."""
+        """Set if the volume must have a standby."""
 
     @_builtins.property
     def switch(self) -> Global___VolumeSwitch: ...
@@ -2201,13 +2201,13 @@ class VolumeRecord(_message.Message):
 
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`. Since 0.13."""
+        """The host names of the replicas that write to the volume, keyed by `WORKLOAD/SLOT`."""
 
     @_builtins.property
     def other_version(self) -> Global___OtherVersion: ...
     @_builtins.property
     def evacuated_at_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """When the volume recently left a node because of a fault, keyed by node ID. Since 0.14."""
+        """When the volume recently left a node because of a fault, keyed by node ID."""
 
     def __init__(
         self,
@@ -2343,7 +2343,7 @@ class VolumeStandby(_message.Message):
     failover_pending: _builtins.bool
     """Whether that wait ends without a user."""
     copied_bytes: _builtins.int
-    """The progress of the first copy of the whole group. Since 0.13."""
+    """The progress of the first copy of the whole group."""
     @_builtins.property
     def retired(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetiredStandby]: ...
     @_builtins.property
@@ -2376,7 +2376,7 @@ Global___VolumeStandby: _TypeAlias = VolumeStandby  # noqa: Y015
 
 @_typing.final
 class WriterStop(_message.Message):
-    """The moment at which the leader found that no task can write to a protected volume. Since 0.12."""
+    """The moment at which the leader found that no task can write to a protected volume."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2425,7 +2425,7 @@ class RetiredStandby(_message.Message):
     keep: _builtins.bool
     """Whether the snapshot may be the only remaining data of the directory."""
     base_for: _builtins.str
-    """The directory whose standby can start from these snapshots. Since 0.12."""
+    """The directory whose standby can start from these snapshots."""
     def __init__(
         self,
         *,
@@ -2481,7 +2481,7 @@ class VolumeSwitch(_message.Message):
     confirmed: _builtins.bool
     """Whether a user has confirmed that the primary's host is off."""
     wal_stream_id: _builtins.str
-    """The log that a failover has yet to replay. Since 0.13."""
+    """The log that a failover has yet to replay."""
     replay_error: _builtins.str
     def __init__(
         self,
@@ -2530,9 +2530,9 @@ class VolumeFailover(_message.Message):
     completed_at_ms: _builtins.int
     automatic: _builtins.bool
     cause: _builtins.str
-    """Why the previous node could not keep the volume, if that is known. Since 0.13."""
+    """Why the previous node could not keep the volume, if that is known."""
     node_was_offline: _builtins.bool
-    """Whether the previous node was offline without having reported a failed disk. Since 0.13."""
+    """Whether the previous node was offline without having reported a failed disk."""
     def __init__(
         self,
         *,
@@ -2579,7 +2579,7 @@ class RecoveryKeyRecord(_message.Message):
     def secret(self) -> Global___SecretVersion: ...
     @_builtins.property
     def earlier_secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretVersion]:
-        """The keys that were replaced, oldest first. This field and the following fields are stored from feature level 0.13."""
+        """The keys that were replaced, oldest first."""
 
     @_builtins.property
     def earlier_generations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -2639,11 +2639,11 @@ class BackupTargetRecord(_message.Message):
     check_parts: _builtins.int
     verify_interval_s: _builtins.float
     version_access: _builtins.str
-    """S3 only: what the credentials could do to earlier versions of a file when the target was last set. Since 0.13."""
+    """S3 only: what the credentials could do to earlier versions of a file when the target was last set."""
     paused_until_ms: _builtins.int
-    """No job starts on the target while this is set. The leader clears it at that time. Since 0.14."""
+    """No job starts on the target while this is set. The leader clears it at that time."""
     idle_since_ms: _builtins.int
-    """When the leader found that the paused target has no running job. Since 0.14."""
+    """When the leader found that the paused target has no running job."""
     @_builtins.property
     def secret(self) -> Global___SecretVersion: ...
     def __init__(
@@ -2716,14 +2716,14 @@ class BackupPolicy(_message.Message):
     privileged: _builtins.bool
     updated_at_ms: _builtins.int
     inherits: _builtins.bool
-    """Set if only the method is specific to the volume. The other settings follow the policy for all volumes. Since 0.12.
-    From 0.14 on, a method that copies the files also keeps its longer freeze timeout.
+    """Set if only the method is specific to the volume. The other settings follow the policy for all volumes. A method
+    that copies the files also keeps its longer freeze timeout.
     """
     uses_target_verify_interval: _builtins.bool
-    """Set if the target's verification interval applies instead of `verify_interval_s`. Since 0.12."""
+    """Set if the target's verification interval applies instead of `verify_interval_s`."""
     method: _builtins.str
     hourly: _builtins.bool
-    """Volumes that need no staging copy or dump are backed up every hour instead of on `schedule`. Since 0.13."""
+    """Volumes that need no staging copy or dump are backed up every hour instead of on `schedule`."""
     @_builtins.property
     def dump_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2789,7 +2789,7 @@ Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
 
 @_typing.final
 class VolumeProfile(_message.Message):
-    """The measurements that determine which backup methods work for a volume. Since 0.12."""
+    """The measurements that determine which backup methods work for a volume."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2819,7 +2819,7 @@ class VolumeProfile(_message.Message):
     has_other_data: _builtins.bool
     """Set if the volume has files that are not part of that database."""
     preset_obstacle: _builtins.str
-    """Why the database's preset cannot work. It is tested only if a copy reaches a limit. Since 0.14."""
+    """Why the database's preset cannot work. It is tested only if a copy reaches a limit."""
     def __init__(
         self,
         *,
@@ -2920,18 +2920,18 @@ class VolumeSnapshot(_message.Message):
     deleting: _builtins.bool
     adopted: _builtins.bool
     verified_by_reading: _builtins.bool
-    """Set if no node had room for a restore, so the verification read all data but ran no command. Since 0.12."""
+    """Set if no node had room for a restore, so the verification read all data but ran no command."""
     unrequested_at_ms: _builtins.int
-    """Set if the cluster did not request this backup: the time at which it was found. Since 0.13."""
+    """Set if the cluster did not request this backup: the time at which it was found."""
     wal_stream_id: _builtins.str
-    """The stream of the write-ahead log that was open. Since 0.13."""
+    """The stream of the write-ahead log that was open."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The volume's `hostnames` at the time of the backup. Since 0.13."""
+        """The volume's `hostnames` at the time of the backup."""
 
     @_builtins.property
     def images(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The names of the images that wrote the data, with their digests if they were pinned. Since 0.13."""
+        """The names of the images that wrote the data, with their digests if they were pinned."""
 
     def __init__(
         self,
@@ -2991,14 +2991,14 @@ class BackupOperation(_message.Message):
     done_bytes: _builtins.int
     total_bytes: _builtins.int
     restarts: _builtins.int
-    """The interruptions since the last result. Since 0.12."""
+    """The interruptions since the last result."""
     reason_code: _builtins.str
-    """Identifies `error` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    """Identifies `error` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages."""
     failing_since_ms: _builtins.int
-    """The end of the first of the consecutive failed attempts. Since 0.12."""
+    """The end of the first of the consecutive failed attempts."""
     @_builtins.property
     def attempt(self) -> Global___BackupAttempt:
-        """Set while an attempt runs that the next leader can adopt. Since 0.12."""
+        """Set while an attempt runs that the next leader can adopt."""
 
     def __init__(
         self,
@@ -3129,14 +3129,14 @@ class BackupRepository(_message.Message):
     locked_until_ms: _builtins.int
     """The time by which the last lock that blocked an operation expires, if its host has failed."""
     freeze_timeouts: _builtins.int
-    """The number of freeze timeouts since the last successful backup. Since 0.12."""
+    """The number of freeze timeouts since the last successful backup."""
     freeze_settings_hash: _builtins.str
-    """A hash of the settings with which these timeouts occurred. Since 0.12."""
+    """A hash of the settings with which these timeouts occurred."""
     check_count: _builtins.int
     standby_requested_at_ms: _builtins.int
     """When the leader last requested a backup in order to add a standby to the volume."""
     generation: _builtins.int
-    """The number of times that a leaked recovery key had been replaced when the repository was created. Since 0.13."""
+    """The number of times that a leaked recovery key had been replaced when the repository was created."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeSnapshot]: ...
     @_builtins.property
@@ -3147,7 +3147,7 @@ class BackupRepository(_message.Message):
     def pruning(self) -> Global___BackupOperation: ...
     @_builtins.property
     def profile(self) -> Global___VolumeProfile:
-        """The volume as measured after the last backup attempt. Since 0.12."""
+        """The volume as measured after the last backup attempt."""
 
     @_builtins.property
     def wal(self) -> Global___WalArchive: ...
@@ -3231,18 +3231,18 @@ class RestoreSource(_message.Message):
     captured_at_ms: _builtins.int
     size_bytes: _builtins.int
     namespace: _builtins.str
-    """The namespace of `volume`. It is set only for a clone. Since 0.12."""
+    """The namespace of `volume`. It is set only for a clone."""
     standby_of: _builtins.str
-    """For a clone of a standby, the ID of the replicated directory. There is no repository in that case. Since 0.12."""
+    """For a clone of a standby, the ID of the replicated directory. There is no repository in that case."""
     wal_stream_id: _builtins.str
-    """The log that is replayed onto the backup. `captured_at_ms` is then the time of the resulting data. Since 0.13."""
+    """The log that is replayed onto the backup. `captured_at_ms` is then the time of the resulting data."""
     replays_all: _builtins.bool
     """The replay continues after `captured_at_ms` if the target has more."""
     excluded_us: _builtins.int
-    """The replay omits this many microseconds at the end of `captured_at_ms`. Since 0.14."""
+    """The replay omits this many microseconds at the end of `captured_at_ms`."""
     @_builtins.property
     def hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The `hostnames` that belong to the data. Since 0.13."""
+        """The `hostnames` that belong to the data."""
 
     def __init__(
         self,
@@ -3269,7 +3269,7 @@ Global___RestoreSource: _TypeAlias = RestoreSource  # noqa: Y015
 
 @_typing.final
 class VolumeRestore(_message.Message):
-    """A request to restore a volume from a backup. Since 0.9."""
+    """A request to restore a volume from a backup."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3324,7 +3324,7 @@ class VolumeRestore(_message.Message):
     def source(self) -> Global___RestoreSource: ...
     @_builtins.property
     def displaced_hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The `hostnames` that belong to `displaced_id`. Since 0.13."""
+        """The `hostnames` that belong to `displaced_id`."""
 
     @_builtins.property
     def upgrade(self) -> Global___DataUpgrade:
@@ -3390,15 +3390,15 @@ class VolumeMove(_message.Message):
     fault: _builtins.str
     """The reason why the move was aborted, leaving the volume on its original node. Empty while the move is active."""
     incremental: _builtins.bool
-    """Set for a protected volume, which is copied as snapshots while its tasks keep running. Since 0.10."""
+    """Set for a protected volume, which is copied as snapshots while its tasks keep running."""
     final_snapshot_id: _builtins.str
     """The last snapshot of an incremental move. The tasks stop when this field is set."""
     for_drain: _builtins.bool
     """Whether the leader started the move to drain the volume's node."""
     for_shutdown: _builtins.bool
-    """Whether the leader started the move because the volume's host is shutting down. Since 0.12."""
+    """Whether the leader started the move because the volume's host is shutting down."""
     awaits_downloads: _builtins.bool
-    """Set while the tasks keep running because the target is downloading their images. Since 0.14."""
+    """Set while the tasks keep running because the target is downloading their images."""
     def __init__(
         self,
         *,
@@ -3426,7 +3426,7 @@ Global___VolumeMove: _TypeAlias = VolumeMove  # noqa: Y015
 
 @_typing.final
 class UndoSnapshot(_message.Message):
-    """A snapshot of a protected volume that was taken before a release. Since 0.10."""
+    """A snapshot of a protected volume that was taken before a release."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3742,12 +3742,12 @@ class Rollout(_message.Message):
     overlap_volumes: _builtins.bool
     """Whether a new task may start while the task that it replaces still writes to the same volumes."""
     prefer_start_first: _builtins.bool
-    """Whether an update starts each new task first if that is safe and there is capacity for it. Since 0.12."""
+    """Whether an update starts each new task first if that is safe and there is capacity for it."""
     rollback_release: _builtins.bool
-    """Whether a failure rolls back the whole release of the Compose project instead of this workload. Since 0.12."""
+    """Whether a failure rolls back the whole release of the Compose project instead of this workload."""
     require_snapshot: _builtins.bool
     skip_home_page_check: _builtins.bool
-    """Whether a release may proceed although its home page fails. Since 0.13."""
+    """Whether a release may proceed although its home page fails."""
     def __init__(
         self,
         *,
@@ -3938,7 +3938,7 @@ class Placement(_message.Message):
     GROUP_FIELD_NUMBER: _builtins.int
     spread_topology: Global___SpreadTopology.ValueType
     group: _builtins.str
-    """The workloads of a namespace that have the same group run on the same node. Since 0.7."""
+    """The workloads of a namespace that have the same group run on the same node."""
     @_builtins.property
     def regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4215,7 +4215,7 @@ class ContainerSettings(_message.Message):
     domainname: _builtins.str
     """The domain that follows the host name in the container's fully qualified name."""
     preview_disk_mb: _builtins.int
-    """Set only for the tasks of a preview. Since 0.12."""
+    """Set only for the tasks of a preview."""
     @_builtins.property
     def extra_hosts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Maps host names to addresses. `host-gateway` resolves to the node's address."""
@@ -4478,7 +4478,7 @@ class WorkloadSpec(_message.Message):
     image_digest: _builtins.str
     """The digest of `image` if the image was pushed to the cluster. It is set by the cluster, not in the manifest."""
     registry_digest: _builtins.str
-    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4521,11 +4521,11 @@ class WorkloadSpec(_message.Message):
 
     @_builtins.property
     def schedule(self) -> Global___RunSchedule:
-        """The times at which the workload runs. Absent if the workload runs continuously. Since 0.9."""
+        """The times at which the workload runs. Absent if the workload runs continuously."""
 
     @_builtins.property
     def pre_deploy(self) -> _containers.RepeatedCompositeFieldContainer[Global___PreDeployStep]:
-        """The steps that must succeed before a new template gets replicas. Since 0.9."""
+        """The steps that must succeed before a new template gets replicas."""
 
     def __init__(
         self,
@@ -4736,12 +4736,12 @@ class NamespaceRecord(_message.Message):
     priority_max: _builtins.int
     """The highest workload priority that users who are restricted to this namespace may set."""
     protected_at_ms: _builtins.int
-    """The time of the last `cloudless protect`, or 0. Since 0.12, like the following fields."""
+    """The time of the last `cloudless protect`, or 0."""
     standbys_declined: _builtins.bool
-    """Set by `protect --no-standbys`, and cleared by `protect --standbys`. Since 0.12."""
+    """Set by `protect --no-standbys`, and cleared by `protect --standbys`."""
     wal_window_s: _builtins.float
     state_deferred_until_ms: _builtins.int
-    """Until this time, the namespace's backups cause no upload of the cluster state. Since 0.14."""
+    """Until this time, the namespace's backups cause no upload of the cluster state."""
     @_builtins.property
     def volume_protection(self) -> Global___VolumeProtection:
         """The standby settings that the volumes of the namespace inherit."""
@@ -4752,11 +4752,11 @@ class NamespaceRecord(_message.Message):
 
     @_builtins.property
     def wal_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The PostgreSQL volumes whose write-ahead log is archived. Since 0.13."""
+        """The PostgreSQL volumes whose write-ahead log is archived."""
 
     @_builtins.property
     def excluded_host_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The host paths that a user has excluded from backups. Since 0.15."""
+        """The host paths that a user has excluded from backups."""
 
     def __init__(
         self,
@@ -4815,7 +4815,7 @@ class SecretVersion(_message.Message):
     which is the last version that was set in another way.
     """
     pending: _builtins.bool
-    """Set until a release selects this version. See Upload. Since 0.14."""
+    """Set until a release selects this version. See Upload."""
     def __init__(
         self,
         *,
@@ -5031,7 +5031,7 @@ class ReleaseSummary(_message.Message):
     reason: _builtins.str
     """Explains the status."""
     failed_workload: _builtins.str
-    """The workload that `reason` refers to, if the release has failed. Since 0.12."""
+    """The workload that `reason` refers to, if the release has failed."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceChange]: ...
     @_builtins.property
@@ -5040,11 +5040,11 @@ class ReleaseSummary(_message.Message):
 
     @_builtins.property
     def auto_rollback(self) -> Global___AutoRollback:
-        """Set if the leader monitors or has monitored the release, and on the rollback that the leader created. Since 0.12."""
+        """Set if the leader monitors or has monitored the release, and on the rollback that the leader created."""
 
     @_builtins.property
     def source(self) -> Global___ReleaseSource:
-        """Absent if the client did not report it. A rollback has the source of the release that it restored. Since 0.13."""
+        """Absent if the client did not report it. A rollback has the source of the release that it restored."""
 
     def __init__(
         self,
@@ -5095,7 +5095,7 @@ class AutoRollback(_message.Message):
     is_partial: _builtins.bool
     """Whether services or writable folders stay on the new version."""
     startup_ms: _builtins.int
-    """How long the slowest of `workloads` needed to become ready before the release, or 0 if unknown. Since 0.14."""
+    """How long the slowest of `workloads` needed to become ready before the release, or 0 if unknown."""
     @_builtins.property
     def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5172,15 +5172,13 @@ class ComposeProjectRecord(_message.Message):
     namespace: _builtins.str
     name: _builtins.str
     safe_releases: _builtins.bool
-    """The default for `safeReleases`. Since 0.12."""
+    """Set by every release. Only coordinators of version 0.14 read it."""
     kept_releases: _builtins.int
-    """The number of releases that keep their images, or 0 for all. Since 0.14."""
+    """The number of releases that keep their images, or 0 for all."""
     @_builtins.property
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseSummary]: ...
     @_builtins.property
-    def pulled_tags(self) -> _containers.RepeatedCompositeFieldContainer[Global___PulledTag]:
-        """Since 0.12."""
-
+    def pulled_tags(self) -> _containers.RepeatedCompositeFieldContainer[Global___PulledTag]: ...
     def __init__(
         self,
         *,
@@ -5308,10 +5306,10 @@ class RolloutRecord(_message.Message):
     awaits_others: _builtins.bool
     """Whether the rollout is waiting for another workload before it replaces any tasks."""
     awaits_baseline: _builtins.bool
-    """Whether the rollout is waiting for the home page probes of the old tasks. Since 0.13."""
+    """Whether the rollout is waiting for the home page probes of the old tasks."""
     @_builtins.property
     def working_pages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The home pages that worked before the rollout, and that its new tasks must serve. Since 0.13."""
+        """The home pages that worked before the rollout, and that its new tasks must serve."""
 
     def __init__(
         self,
@@ -5415,7 +5413,7 @@ class TaskSpec(_message.Message):
     image_digest: _builtins.str
     """The digest of `image` if the image was pushed to the cluster. It is set by the cluster, not in the manifest."""
     registry_digest: _builtins.str
-    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5583,7 +5581,7 @@ class TaskDesired(_message.Message):
     traceparent: _builtins.str
     """The W3C trace context of the change that created the task. Empty if the change was not traced."""
     restart_attempt: _builtins.int
-    """The attempt that a user has requested to restart, or 0 if there is none. Older agents ignore this field."""
+    """The attempt that a user has requested to restart, or 0 if there is none."""
     agent_id: _builtins.str
     """The agent whose disk stores the task's volumes. No other agent on the node may start the task. Empty if the task
     has no persistent volumes.
@@ -5595,27 +5593,27 @@ class TaskDesired(_message.Message):
     resumes: _builtins.bool
     """Whether the task belongs to the workload's `resumed_generation`. Set only in assignments to agents."""
     discards_writable_layer: _builtins.bool
-    """A restart discards the container's files even with `keeps_image_volumes`. Set only in assignments. Since 0.15."""
+    """A restart discards the container's files even with `keeps_image_volumes`. Set only in assignments."""
     owner_task_id: _builtins.str
     """For a sidecar, the task whose namespaces it joins."""
     overlapped_task_id: _builtins.str
     """The task that this task replaces, if both may write to the same volumes during the rollout."""
     run: _builtins.int
-    """The number of the run that the task executes, or 0 if the task is a replica. Since 0.9."""
+    """The number of the run that the task executes, or 0 if the task is a replica."""
     reason_code: _builtins.str
-    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    """Identifies `reason` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages."""
     hostname: _builtins.str
-    """The host name that the replica had before, or its first name. Empty selects the default. Since 0.13."""
+    """The host name that the replica had before, or its first name. Empty selects the default."""
     reuses_container: _builtins.bool
-    """A restart may start the task's previous container again. Set only in assignments. Since 0.13."""
+    """A restart may start the task's previous container again. Set only in assignments."""
     marks_generated_files: _builtins.bool
-    """A folder sync may record which files the service has generated. Set only in assignments. Since 0.13."""
+    """A folder sync may record which files the service has generated. Set only in assignments."""
     marks_preexisting_changes: _builtins.bool
-    """A folder sync may record which changes the service made first. Set only in assignments. Since 0.14."""
+    """A folder sync may record which changes the service made first. Set only in assignments."""
     discards_container: _builtins.bool
-    """The agent removes the task's container as soon as the task has terminated, to free disk space. Since 0.14."""
+    """The agent removes the task's container as soon as the task has terminated, to free disk space."""
     next_node_id: _builtins.str
-    """The node that downloads the task's image before the task stops and is replaced there. Since 0.14."""
+    """The node that downloads the task's image before the task stops and is replaced there."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5630,7 +5628,7 @@ class TaskDesired(_message.Message):
 
     @_builtins.property
     def prefetch(self) -> Global___PrefetchRequest:
-        """The image that the node must fetch before this task is stopped for an update. Since 0.8."""
+        """The image that the node must fetch before this task is stopped for an update."""
 
     @_builtins.property
     def protected_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -5642,15 +5640,15 @@ class TaskDesired(_message.Message):
 
     @_builtins.property
     def reverted_folder_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The versions of writable folders that an automatic rollback has replaced. Set only in assignments. Since 0.14."""
+        """The versions of writable folders that an automatic rollback has replaced. Set only in assignments."""
 
     @_builtins.property
     def baseline_request(self) -> Global___BaselineRequest:
-        """Set on an old task at the start of a release. Since 0.13."""
+        """Set on an old task at the start of a release."""
 
     @_builtins.property
     def required_pages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]:
-        """The routes whose home page must work before the task first becomes ready. Since 0.13."""
+        """The routes whose home page must work before the task first becomes ready."""
 
     def __init__(
         self,
@@ -5809,7 +5807,7 @@ class PrefetchStatus(_message.Message):
     """The progress or the last error."""
     @_builtins.property
     def declared_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The `VOLUME` paths of the fetched image. Since 0.12."""
+        """The `VOLUME` paths of the fetched image."""
 
     def __init__(
         self,
@@ -5900,19 +5898,17 @@ class TaskObserved(_message.Message):
     ready_since_ms: _builtins.int
     probe_failures: _builtins.int
     retries: _builtins.int
-    """The number of consecutive restarts. A manual restart or a minute of running resets the count. Not set by older
-    agents.
-    """
+    """The number of consecutive restarts. A manual restart or a minute of running resets the count."""
     readiness_failure: _builtins.str
-    """Why the readiness probe fails, once it has used up its start period and its retries. Since 0.12."""
+    """Why the readiness probe fails, once it has used up its start period and its retries."""
     reason_code: _builtins.str
-    """Identifies `message` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages. Since 0.12."""
+    """Identifies `message` for programs, as `CODE` or `CODE/SUBJECT`. Empty for most messages."""
     folder_warning: _builtins.str
-    """The part of `message` that lists the files that a pushed folder did not replace. Since 0.12."""
+    """The part of `message` that lists the files that a pushed folder did not replace."""
     down_since_ms: _builtins.int
-    """When the task stopped being ready, in any attempt. 0 if it is ready or has never been ready. Since 0.12."""
+    """When the task stopped being ready, in any attempt. 0 if it is ready or has never been ready."""
     hostname: _builtins.str
-    """The host name of the replica's container. Since 0.13."""
+    """The host name of the replica's container."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -5929,19 +5925,19 @@ class TaskObserved(_message.Message):
 
     @_builtins.property
     def prefetch(self) -> Global___PrefetchStatus:
-        """The status of `TaskDesired.prefetch`. Since 0.8."""
+        """The status of `TaskDesired.prefetch`."""
 
     @_builtins.property
     def fence(self) -> Global___VolumeFence:
-        """The `TaskDesired.fence` that the node enforces. Since 0.10."""
+        """The `TaskDesired.fence` that the node enforces."""
 
     @_builtins.property
     def crash_history(self) -> Global___CrashHistory:
-        """Unset if the task has never crashed or failed to start. Since 0.12."""
+        """Unset if the task has never crashed or failed to start."""
 
     @_builtins.property
     def baseline(self) -> Global___PageBaseline:
-        """The result of `TaskDesired.baseline_request`. Since 0.13."""
+        """The result of `TaskDesired.baseline_request`."""
 
     def __init__(
         self,
@@ -6181,7 +6177,7 @@ class BackupStatus(_message.Message):
     copy_error: _builtins.str
     @_builtins.property
     def copied_to(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The other coordinators that received a copy of the last backup, and the errors of failed copies. Since 0.9."""
+        """The other coordinators that received a copy of the last backup, and the errors of failed copies."""
 
     def __init__(
         self,
@@ -6211,7 +6207,7 @@ Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
 
 @_typing.final
 class StateBackupStatus(_message.Message):
-    """The results of storing the cluster state and the pushed images and folders in a backup target. Since 0.9."""
+    """The results of storing the cluster state and the pushed images and folders in a backup target."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -6259,7 +6255,7 @@ class StateBackupStatus(_message.Message):
     def missing_artifacts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def failed_artifacts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The missing artifacts that the last failed upload has attempted. Since 0.15."""
+        """The missing artifacts that the last failed upload has attempted."""
 
     def __init__(
         self,
@@ -6356,7 +6352,7 @@ class AuthorityRecord(_message.Message):
     created_at_ms: _builtins.int
     @_builtins.property
     def endorsements(self) -> _containers.RepeatedCompositeFieldContainer[Global___Endorsement]:
-        """The endorsements that lead from earlier CAs to this CA, oldest first. Written from feature level 0.6 on."""
+        """The endorsements that lead from earlier CAs to this CA, oldest first."""
 
     def __init__(
         self,
@@ -6475,7 +6471,7 @@ class IdentityRecord(_message.Message):
     console_only: _builtins.bool
     """True for a user who has no certificate and can sign in only to the published console."""
     previews_max: _builtins.int
-    """CI credentials only: the number of previews that the credential may have at a time, or 0 for no limit. Since 0.12."""
+    """CI credentials only: the number of previews that the credential may have at a time, or 0 for no limit."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6759,13 +6755,12 @@ class Route(_message.Message):
     sticky_cookie: _builtins.str
     """The name of that cookie. If empty (the default), the name is derived from the workload and the port."""
     compress: _builtins.bool
-    """Whether the proxy compresses responses. Since 0.12."""
+    """Whether the proxy compresses responses."""
     hold_timeout_s: _builtins.float
-    """How long requests wait while the workload has no ready task. 0 turns the hold off. Default: 30. Since 0.14."""
+    """How long requests wait while the workload has no ready task. 0 turns the hold off. Default: 30."""
     error_page: _builtins.str
-    """The config with the page for the proxy's own errors. If empty (the default), a built-in page is used. Since 0.14."""
+    """The config with the page for the proxy's own errors. If empty (the default), a built-in page is used."""
     request_log: Global___RequestLogMode.ValueType
-    """Since 0.14."""
     @_builtins.property
     def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6780,12 +6775,10 @@ class Route(_message.Message):
     def response_headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def allow_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The address ranges of the clients that may use the route. If empty (the default), all clients may. Since 0.12."""
+        """The address ranges of the clients that may use the route. If empty (the default), all clients may."""
 
     @_builtins.property
-    def forward_auth(self) -> Global___ForwardAuth:
-        """Since 0.12."""
-
+    def forward_auth(self) -> Global___ForwardAuth: ...
     def __init__(
         self,
         *,
@@ -7142,7 +7135,7 @@ class NetworkRecord(_message.Message):
 
     @_builtins.property
     def encryption(self) -> Global___NetworkEncryption:
-        """Absent if encryption has never been turned on. Since 0.12."""
+        """Absent if encryption has never been turned on."""
 
     def __init__(
         self,
@@ -7305,7 +7298,7 @@ Global___NodeTunnel: _TypeAlias = NodeTunnel  # noqa: Y015
 
 @_typing.final
 class PublishedConsole(_message.Message):
-    """The public address of the web console, and the hosts that serve it. Since 0.11."""
+    """The public address of the web console, and the hosts that serve it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -7446,9 +7439,9 @@ class NodeNetwork(_message.Message):
     plain: _builtins.bool
     """Whether the node has no network rules at all. `kernel_fault` gives the reason."""
     console_host: _builtins.str
-    """The host name at which the node's proxy serves the console with a certificate. Since 0.11."""
+    """The host name at which the node's proxy serves the console with a certificate."""
     maintenance_digest: _builtins.str
-    """Identifies the maintenance pages that the node's proxy serves. Empty if there are none. Since 0.14."""
+    """Identifies the maintenance pages that the node's proxy serves. Empty if there are none."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The error for each published port, with keys such as "5432/tcp"."""
@@ -7463,11 +7456,11 @@ class NodeNetwork(_message.Message):
 
     @_builtins.property
     def service_faults(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceFault]:
-        """The failing routes of the node's proxy, and the closed ports and paused tasks on the node. Since 0.12."""
+        """The failing routes of the node's proxy, and the closed ports and paused tasks on the node."""
 
     @_builtins.property
     def tunnel(self) -> Global___NodeTunnel:
-        """Absent while encryption is off. Since 0.12."""
+        """Absent while encryption is off."""
 
     def __init__(
         self,
@@ -7496,7 +7489,7 @@ Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
 
 @_typing.final
 class MaintenanceRecord(_message.Message):
-    """The maintenance switches of a namespace that are on. Since 0.14."""
+    """The maintenance switches of a namespace that are on."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -7688,7 +7681,7 @@ class CertificateOrder(_message.Message):
     noted_at_ms: _builtins.int
     """The time on the leader's clock when it set the retry delays."""
     uses_dns: _builtins.bool
-    """Whether the challenge is DNS-01 instead of HTTP-01. Since 0.12."""
+    """Whether the challenge is DNS-01 instead of HTTP-01."""
     @_builtins.property
     def validations_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The recent times at which the CA was asked to validate the host."""
@@ -8105,8 +8098,6 @@ Global___StoredRecord: _TypeAlias = StoredRecord  # noqa: Y015
 
 @_typing.final
 class DnsZoneSettings(_message.Message):
-    """Since 0.12."""
-
     DESCRIPTOR: _descriptor.Descriptor
 
     PROVIDER_FIELD_NUMBER: _builtins.int
@@ -8278,7 +8269,7 @@ class NotificationDestination(_message.Message):
     sealed_with: _builtins.str
     created_at_ms: _builtins.int
     image_updates: _builtins.bool
-    """Whether the destination receives the summary of a daily check for image updates. Since 0.12."""
+    """Whether the destination receives the summary of a daily check for image updates."""
     def __init__(
         self,
         *,
@@ -8301,7 +8292,7 @@ Global___NotificationDestination: _TypeAlias = NotificationDestination  # noqa: 
 
 @_typing.final
 class Silence(_message.Message):
-    """Suppresses the notifications about a problem and its consequences. Since 0.12."""
+    """Suppresses the notifications about a problem and its consequences."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -8390,14 +8381,14 @@ class NotifiedProblem(_message.Message):
     failed_over: _builtins.bool
     """Whether a failover has discarded writes."""
     slow_since_ms: _builtins.int
-    """The start of the slowdown, for a `route-slow` problem. Since 0.14."""
+    """The start of the slowdown, for a `route-slow` problem."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def included(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def sites(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The sites that were reported as down. Since 0.12."""
+        """The sites that were reported as down."""
 
     def __init__(
         self,
@@ -8439,7 +8430,7 @@ class NotificationStatus(_message.Message):
     failing_since_ms: _builtins.int
     last_error: _builtins.str
     images_checked_at_ms: _builtins.int
-    """The time and the results of the last daily check for image updates. Since 0.12."""
+    """The time and the results of the last daily check for image updates."""
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___NotifiedProblem]: ...
     @_builtins.property
@@ -8560,7 +8551,7 @@ class PreDeployStep(_message.Message):
     run_as_group_name: _builtins.str
     timeout_s: _builtins.float
     registry_digest: _builtins.str
-    """The digest that the registry tag in `image` is pinned to. It is set by the cluster. Since 0.12."""
+    """The digest that the registry tag in `image` is pinned to. It is set by the cluster."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -8647,7 +8638,7 @@ class Run(_message.Message):
     checkpoint_ms: _builtins.int
     checkpoint_term: _builtins.int
     reason_code: _builtins.str
-    """Identifies `message` for programs. Empty for most messages. Since 0.12."""
+    """Identifies `message` for programs. Empty for most messages."""
     @_builtins.property
     def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -8764,7 +8755,7 @@ Global___NotifiedImage: _TypeAlias = NotifiedImage  # noqa: Y015
 
 @_typing.final
 class PreviewSettings(_message.Message):
-    """What an admin allows the previews of a project. Since 0.12."""
+    """What an admin allows the previews of a project."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -8825,7 +8816,7 @@ Global___PreviewSettings: _TypeAlias = PreviewSettings  # noqa: Y015
 
 @_typing.final
 class PreviewRecord(_message.Message):
-    """A preview, which owns everything in its namespace. Since 0.12."""
+    """A preview, which owns everything in its namespace."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -8973,7 +8964,7 @@ Global___ReleaseSource: _TypeAlias = ReleaseSource  # noqa: Y015
 
 @_typing.final
 class SkippedPeriod(_message.Message):
-    """The time between a restored state and the resumption of the recovered cluster. Since 0.13."""
+    """The time between a restored state and the resumption of the recovered cluster."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -8997,7 +8988,7 @@ Global___SkippedPeriod: _TypeAlias = SkippedPeriod  # noqa: Y015
 
 @_typing.final
 class AuditEntry(_message.Message):
-    """An event in the audit trail. Since 0.13."""
+    """An event in the audit trail."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9023,7 +9014,7 @@ Global___AuditEntry: _TypeAlias = AuditEntry  # noqa: Y015
 
 @_typing.final
 class DatabaseImage(_message.Message):
-    """An image with PostgreSQL's programs. Since 0.13."""
+    """An image with PostgreSQL's programs."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9048,7 +9039,7 @@ Global___DatabaseImage: _TypeAlias = DatabaseImage  # noqa: Y015
 
 @_typing.final
 class WalStream(_message.Message):
-    """An uninterrupted part of a PostgreSQL volume's write-ahead log. Since 0.13."""
+    """An uninterrupted part of a PostgreSQL volume's write-ahead log."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9086,7 +9077,7 @@ class WalStream(_message.Message):
     damaged_until_ms: _builtins.int
     """The uploads up to this time do not belong to the stream, because the last of them was damaged."""
     scan_failing_since_ms: _builtins.int
-    """The first failed search for the last commit of an ended stream. Since 0.14."""
+    """The first failed search for the last commit of an ended stream."""
     @_builtins.property
     def image(self) -> Global___DatabaseImage: ...
     def __init__(
@@ -9117,7 +9108,7 @@ Global___WalStream: _TypeAlias = WalStream  # noqa: Y015
 
 @_typing.final
 class WalArchive(_message.Message):
-    """The archived write-ahead log that belongs to the backups of one repository. Since 0.13."""
+    """The archived write-ahead log that belongs to the backups of one repository."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9187,7 +9178,7 @@ Global___WalArchive: _TypeAlias = WalArchive  # noqa: Y015
 
 @_typing.final
 class DatabaseVersion(_message.Message):
-    """A major version of PostgreSQL. Since 0.13."""
+    """A major version of PostgreSQL."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9199,7 +9190,7 @@ class DatabaseVersion(_message.Message):
     path: _builtins.str
     """The data directory, relative to the volume."""
     c_library: _builtins.str
-    """Set if the conversion changes only the C library. Since 0.14."""
+    """Set if the conversion changes only the C library."""
     @_builtins.property
     def image(self) -> Global___DatabaseImage: ...
     def __init__(
@@ -9220,7 +9211,7 @@ Global___DatabaseVersion: _TypeAlias = DatabaseVersion  # noqa: Y015
 
 @_typing.final
 class DataUpgrade(_message.Message):
-    """The conversion of a volume to a new major version of PostgreSQL. Since 0.13."""
+    """The conversion of a volume to a new major version of PostgreSQL."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9259,7 +9250,7 @@ Global___DataUpgrade: _TypeAlias = DataUpgrade  # noqa: Y015
 
 @_typing.final
 class OtherVersion(_message.Message):
-    """The copy that an upgrade or its rollback has left. Since 0.13."""
+    """The copy that an upgrade or its rollback has left."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -9324,7 +9315,7 @@ Global___OtherVersion: _TypeAlias = OtherVersion  # noqa: Y015
 
 @_typing.final
 class SlowdownRecord(_message.Message):
-    """The latest slowdown of each route of a workload. Since 0.14."""
+    """The latest slowdown of each route of a workload."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

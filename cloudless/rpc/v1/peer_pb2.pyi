@@ -50,7 +50,7 @@ class PeerBeat(_message.Message):
     missing_backup: _builtins.str
     """The name of the last scheduled backup, if the sender has found that its file no longer exists."""
     wall_ms: _builtins.int
-    """The sender's wall clock, and the problems that it has detected about itself. Since 0.12."""
+    """The sender's wall clock, and the problems that it has detected about itself."""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """The agents that have contacted the sender since its previous heartbeat, each with the age of the latest contact in
@@ -199,7 +199,7 @@ class PeerBeatAck(_message.Message):
     missing_backup: _builtins.str
     """The name of the last scheduled backup, if the sender has found that its file no longer exists."""
     wall_ms: _builtins.int
-    """The sender's wall clock, and the problems that it has detected about itself. Since 0.12."""
+    """The sender's wall clock, and the problems that it has detected about itself."""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeardAgent]:
         """This and the following fields mirror PeerBeat, because a connection may be possible in only one direction."""

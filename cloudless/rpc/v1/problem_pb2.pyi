@@ -60,21 +60,21 @@ class ClusterProblem(_message.Message):
     fix: _builtins.str
     """The steps that solve the problem, with the safest step first. Commands are enclosed in backticks."""
     reason: _builtins.str
-    """A stable code for the cause, such as "out-of-memory", if the kind can have several. Since 0.12."""
+    """A stable code for the cause, such as "out-of-memory", if the kind can have several."""
     group: _builtins.str
-    """The ID of the root cause under which this problem is shown. A root cause has its own ID here. The list is in display
-    order: outages come first, silenced groups come last, and each root cause precedes its group. Since 0.12.
+    """The ID of the root cause under which this problem is shown. A root cause has its own ID here. The list is in
+    display order: outages come first, silenced groups come last, and each root cause precedes its group.
     """
     headline: _builtins.str
-    """For a root cause: the summary of its group, which names the sites that are down. Since 0.12."""
+    """For a root cause: the summary of its group, which names the sites that are down."""
     group_severity: _builtins.str
-    """For a root cause: the highest severity in its group. Since 0.12."""
+    """For a root cause: the highest severity in its group."""
     silenced_until_ms: _builtins.int
-    """The end of the problem's silence, or 0. A root cause is silenced only if its whole group is. Since 0.12."""
+    """The end of the problem's silence, or 0. A root cause is silenced only if its whole group is."""
     silenced_by: _builtins.str
-    """The user who silenced the problem. Since 0.12."""
+    """The user who silenced the problem."""
     silence_reason: _builtins.str
-    """The reason that the user gave. Since 0.12."""
+    """The reason that the user gave."""
     @_builtins.property
     def causes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the problems that cause this problem. Empty for a root cause."""
@@ -101,11 +101,11 @@ class ClusterProblem(_message.Message):
 
     @_builtins.property
     def routes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The URLs of the affected routes. Since 0.12."""
+        """The URLs of the affected routes."""
 
     @_builtins.property
     def actions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProblemAction]:
-        """The steps of the fix that a client can offer as buttons. Since 0.12."""
+        """The steps of the fix that a client can offer as buttons."""
 
     def __init__(
         self,
@@ -142,7 +142,7 @@ Global___ClusterProblem: _TypeAlias = ClusterProblem  # noqa: Y015
 
 @_typing.final
 class ProblemAction(_message.Message):
-    """One step of a problem's fix. Clients ignore the kinds that they do not support. Since 0.12."""
+    """One step of a problem's fix. Clients ignore the kinds that they do not support."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -176,7 +176,7 @@ Global___ProblemAction: _TypeAlias = ProblemAction  # noqa: Y015
 
 @_typing.final
 class ActiveSilence(_message.Message):
-    """A silence that has not expired. Since 0.12."""
+    """A silence that has not expired."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -98,7 +98,7 @@ class ProjectOverview(_message.Message):
     uses_external_storage: _builtins.bool
     """Whether a workload can write to a host path, a network drive or a driver's volume. Backups omit such storage."""
     preview_of: _builtins.str
-    """For a preview, the namespace of its project. Since 0.12."""
+    """For a preview, the namespace of its project."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceOverview]:
         """The workloads, sorted by name."""

@@ -27,8 +27,7 @@ if _version_not_supported:
 
 
 class RepositoryStepServiceStub:
-    """Since 0.12.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
         """Constructor.
@@ -49,8 +48,7 @@ class RepositoryStepServiceStub:
 
 
 class RepositoryStepServiceServicer:
-    """Since 0.12.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     def FollowRepositoryStep(self, request, context):
         """Send a progress message every second, and then the result or error of the step. Never starts a step.
@@ -88,8 +86,7 @@ def add_RepositoryStepServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class RepositoryStepService:
-    """Since 0.12.
-    """
+    """Missing associated documentation comment in .proto file."""
 
     @staticmethod
     def FollowRepositoryStep(request,

@@ -51,7 +51,7 @@ class SetSecretRequest(_message.Message):
     if_absent: _builtins.bool
     """Reject the request if the secret already exists."""
     pending: _builtins.bool
-    """If the secret exists, store the value without making it the newest version. See Upload. Since 0.14."""
+    """If the secret exists, store the value without making it the newest version. See Upload."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     def __init__(
@@ -88,7 +88,7 @@ class SetSecretResponse(_message.Message):
     created: _builtins.bool
     """False if the latest version already had this value."""
     pending: _builtins.bool
-    """Whether `version` is pending. Since 0.14."""
+    """Whether `version` is pending."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -593,7 +593,7 @@ class SetConfigResponse(_message.Message):
     created: _builtins.bool
     """False if the latest version already had this value."""
     pending: _builtins.bool
-    """Whether `version` is pending. Since 0.14."""
+    """Whether `version` is pending."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property

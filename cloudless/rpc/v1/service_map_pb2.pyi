@@ -791,7 +791,7 @@ Global___ProxySecrets: _TypeAlias = ProxySecrets  # noqa: Y015
 
 @_typing.final
 class ProxyConsole(_message.Message):
-    """The route of the published console. A node that is not a coordinator host receives only `host`. Since 0.11."""
+    """The route of the published console. A node that is not a coordinator host receives only `host`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

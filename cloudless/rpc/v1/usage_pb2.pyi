@@ -367,7 +367,7 @@ class ReadWorkloadHistoryRequest(_message.Message):
     range: Global___HistoryRange.ValueType
     page_token: _builtins.str
     response_times: _builtins.bool
-    """Whether to add the series "response_p50_ms" and "response_p95_ms" for each route. Since 0.14."""
+    """Whether to add the series "response_p50_ms" and "response_p95_ms" for each route."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -535,7 +535,7 @@ class DiskUsageItem(_message.Message):
     remedy: _builtins.str
     """The command that frees the space, or an explanation in parentheses."""
     caution: _builtins.str
-    """The data that the command deletes. Since 0.14."""
+    """The data that the command deletes."""
     def __init__(
         self,
         *,

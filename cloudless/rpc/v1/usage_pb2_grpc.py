@@ -82,21 +82,21 @@ class UsageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReadNodeHistory(self, request, context):
-        """Return the past CPU and memory usage of a node's host. Since 0.11.
+        """Return the past CPU and memory usage of a node's host.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadDiskUsage(self, request, context):
-        """Measure what uses the disks of nodes, and estimate what uses the backup targets. Since 0.13.
+        """Measure what uses the disks of nodes, and estimate what uses the backup targets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadWorkloadHistory(self, request, context):
-        """Return the past CPU and memory usage of workloads, and the requests and errors of their routes. Since 0.11.
+        """Return the past CPU and memory usage of workloads, and the requests and errors of their routes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -56,8 +56,8 @@ class PersistentVolume(_message.Message):
     node_id: _builtins.str
     state: _builtins.str
     """IN_USE, FREE, MOVING (to another node), OFFLINE (its node is unreachable or was removed), LOST (its node has a
-    different disk or has deleted the data), RELEASED, COPY (a directory that no record refers to), or DELETED (it can
-    be undeleted). Since 0.9, also RESTORING (from a backup) or RESTORE_FAILED (and the volume has no other data).
+    different disk or has deleted the data), RELEASED, COPY (a directory that no record refers to), DELETED (it can be
+    undeleted), RESTORING (from a backup) or RESTORE_FAILED (and the volume has no other data).
     """
     created_at_ms: _builtins.int
     revision: _builtins.int
@@ -76,7 +76,7 @@ class PersistentVolume(_message.Message):
     a backup of its own, this is the target of the backup from before.
     """
     path: _builtins.str
-    """The relative bind mount of a Compose project that this volume stores, such as ./db. Since 0.14."""
+    """The relative bind mount of a Compose project that this volume stores, such as ./db."""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""
@@ -87,11 +87,11 @@ class PersistentVolume(_message.Message):
 
     @_builtins.property
     def restore(self) -> _objects_pb2.VolumeRestore:
-        """The most recent request to restore the volume from a backup. Since 0.9."""
+        """The most recent request to restore the volume from a backup."""
 
     @_builtins.property
     def protection(self) -> _objects_pb2.VolumeProtection:
-        """The settings of a protected volume. This field and the following fields exist since 0.10."""
+        """The settings of a protected volume."""
 
     @_builtins.property
     def standby(self) -> Global___StandbyStatus:
@@ -107,7 +107,7 @@ class PersistentVolume(_message.Message):
 
     @_builtins.property
     def other_version(self) -> _objects_pb2.OtherVersion:
-        """The copy that a major upgrade of PostgreSQL, or its rollback, has left. Since 0.13."""
+        """The copy that a major upgrade of PostgreSQL, or its rollback, has left."""
 
     def __init__(
         self,
@@ -248,7 +248,7 @@ class ListVolumesRequest(_message.Message):
     workload: _builtins.str
     """List only the volumes of this workload. If empty, the volumes of all workloads are listed."""
     deleted: _builtins.bool
-    """List the deleted volumes that can be undeleted, instead of the existing volumes. Since 0.4."""
+    """List the deleted volumes that can be undeleted, instead of the existing volumes."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -500,7 +500,7 @@ class DeleteVolumeResponse(_message.Message):
     undoable: _builtins.bool
     """Whether the deletion can be undone."""
     permanent_reason: _builtins.str
-    """Why the deletion is permanent, unless `purge` was requested. Since 0.14."""
+    """Why the deletion is permanent, unless `purge` was requested."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -657,7 +657,7 @@ class VolumeDetails(_message.Message):
     undoable: _builtins.bool
     """Whether deleting the volume without `purge` can be undone."""
     permanent_reason: _builtins.str
-    """Why the node cannot keep the volume in its trash. Since 0.14."""
+    """Why the node cannot keep the volume in its trash."""
     def __init__(
         self,
         *,
@@ -724,9 +724,7 @@ class MoveVolumeResponse(_message.Message):
         """All volumes that are being moved."""
 
     @_builtins.property
-    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Since 0.13."""
-
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,

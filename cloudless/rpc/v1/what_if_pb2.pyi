@@ -267,7 +267,7 @@ class LossReport(_message.Message):
 
     @_builtins.property
     def names(self) -> _containers.RepeatedCompositeFieldContainer[Global___NameOutcome]:
-        """The host names of routes, except those that point only to remaining proxies. Since 0.12."""
+        """The host names of routes, except those that point only to remaining proxies."""
 
     def __init__(
         self,

@@ -280,48 +280,48 @@ class ApplyWorkloadRequest(_message.Message):
     """Record the changes to Compose services as console edits. See `PlannedWorkload.overwritten_edits`."""
     if_newest_release: _builtins.int
     """The newest release that the caller has read, or 0 for none. The request fails with a conflict if the Compose
-    project has a later release, other than an automatic rollback. Since 0.13.
+    project has a later release, other than an automatic rollback.
     """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
     def compose(self) -> Global___ComposeStartup:
-        """Set by `compose up`. Requires feature level 0.6, and all manifests must be in one namespace."""
+        """Set by `compose up`. All manifests must be in one namespace."""
 
     @_builtins.property
     def planned_revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The `revision` of each PlannedWorkload, keyed by "NAMESPACE/NAME". The request fails with a conflict if one of these
-        workloads was created, changed or deleted since the plan. Since 0.11.
+        """The `revision` of each PlannedWorkload, keyed by "NAMESPACE/NAME". The request fails with a conflict if one of
+        these workloads was created, changed or deleted since the plan.
         """
 
     @_builtins.property
     def images(self) -> Global___ResolvedImages:
-        """The result of ResolveImages. If it is absent, the coordinator tries to resolve the tags itself. Since 0.12."""
+        """The result of ResolveImages. If it is absent, the coordinator tries to resolve the tags itself."""
 
     @_builtins.property
     def source(self) -> _objects_pb2.ReleaseSource:
-        """Recorded in the release of a Compose project. Since 0.13."""
+        """Recorded in the release of a Compose project."""
 
     @_builtins.property
     def if_newest_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The digests of the images and folders that the caller has pushed for a Compose project. The request fails with a
-        conflict if one of them is no longer the newest version of its image or folder. Since 0.13.
+        conflict if one of them is no longer the newest version of its image or folder.
         """
 
     @_builtins.property
     def upgrade_orders(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The result of StartDataUpgrades. These volumes switch to their converted data, or the apply fails. Since 0.13."""
+        """The result of StartDataUpgrades. These volumes switch to their converted data, or the apply fails."""
 
     @_builtins.property
     def uploads(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.Upload]:
         """These become the newest versions, together with the apply. All manifests must be in one namespace. The request
-        fails with NOT_FOUND if one of them is no longer stored. Since 0.14.
+        fails with NOT_FOUND if one of them is no longer stored.
         """
 
     @_builtins.property
     def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The kinds of risk to accept, such as "database-version". Any other risk fails the request with a conflict, except
-        in a dry run. The Compose commands, which set `compose`, `images` or `source`, review their own risks. Since 0.15.
+        in a dry run. The Compose commands, which set `compose`, `images` or `source`, review their own risks.
         """
 
     def __init__(
@@ -480,7 +480,7 @@ class ResolvedImages(_message.Message):
 
     @_builtins.property
     def pulled(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The digest of each tag that was pulled with `pending`. The apply records these as the project's pulls. Since 0.14."""
+        """The digest of each tag that was pulled with `pending`. The apply records these as the project's pulls."""
 
     def __init__(
         self,
@@ -514,7 +514,7 @@ class ResolveImagesRequest(_message.Message):
     dry_run: _builtins.bool
     """Look up only the tags that would be pulled, and store nothing."""
     pending: _builtins.bool
-    """Return the pulls in `images.pulled` instead of recording them, so that only the release deploys them. Since 0.14."""
+    """Return the pulls in `images.pulled` instead of recording them, so that only the release deploys them."""
     @_builtins.property
     def skipped_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The images that the caller will push to the cluster."""
@@ -599,7 +599,7 @@ class ComposeStartup(_message.Message):
 
     @_builtins.property
     def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The orphans that the command has removed before this request. An automatic rollback restores them. Since 0.12."""
+        """The orphans that the command has removed before this request. An automatic rollback restores them."""
 
     def __init__(
         self,
@@ -686,7 +686,7 @@ class ApplyResult(_message.Message):
     generation: _builtins.int
     revision: _builtins.int
     starts_rollout: _builtins.bool
-    """Whether the apply would start a rollout of an existing workload. Set only in a dry run, from feature level 0.6."""
+    """Whether the apply would start a rollout of an existing workload. Set only in a dry run."""
     @_builtins.property
     def changed_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The spec fields that changed."""
@@ -701,7 +701,7 @@ class ApplyResult(_message.Message):
 
     @_builtins.property
     def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`."""
 
     def __init__(
         self,
@@ -859,7 +859,7 @@ class GetWorkloadRequest(_message.Message):
     """Also return the warnings about scaling the workload to this number of replicas. Nothing is changed."""
     with_exposure: _builtins.bool
     wait_for_network: _builtins.bool
-    """First wait, for at most a few seconds, until all reachable nodes use the current routes and endpoints. Since 0.12."""
+    """First wait, for at most a few seconds, until all reachable nodes use the current routes and endpoints."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -1208,9 +1208,9 @@ class PlanWorkloadRequest(_message.Message):
     new_defaults: _builtins.bool
     """Deprecated and ignored."""
     record_edits: _builtins.bool
-    """Plan an apply with `record_edits`, which does not deploy pulled images. Since 0.12."""
+    """Plan an apply with `record_edits`, which does not deploy pulled images."""
     skip_waits: _builtins.bool
-    """Also plan the tasks that would wait for `after`, in the order in which they would start. Since 0.13."""
+    """Also plan the tasks that would wait for `after`, in the order in which they would start."""
     @_builtins.property
     def read(self) -> _common_pb2.ReadOptions: ...
     def __init__(
@@ -1317,13 +1317,13 @@ class PlannedWorkload(_message.Message):
     action: _builtins.str
     """"created", "changed" or "unchanged"."""
     changes_template: _builtins.bool
-    """Whether the task template of an existing workload would change, which replaces all of its tasks. Since 0.6."""
+    """Whether the task template of an existing workload would change, which replaces all of its tasks."""
     revision: _builtins.int
-    """The revision of the stored workload, or 0 if the workload does not exist. Since 0.11."""
+    """The revision of the stored workload, or 0 if the workload does not exist."""
     interruption_reason: _builtins.str
-    """Why a Compose service is unavailable while its tasks are replaced, or "" if it stays available. Since 0.12."""
+    """Why a Compose service is unavailable while its tasks are replaced, or "" if it stays available."""
     interrupted: _builtins.bool
-    """Whether the plan replaces the tasks of a service that has an `interruption_reason`. Since 0.12."""
+    """Whether the plan replaces the tasks of a service that has an `interruption_reason`."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedField]: ...
     @_builtins.property
@@ -1348,7 +1348,7 @@ class PlannedWorkload(_message.Message):
 
     @_builtins.property
     def overwritten_edits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConsoleEdit]:
-        """The console edits of a Compose service that the manifest would overwrite. Since 0.11."""
+        """The console edits of a Compose service that the manifest would overwrite."""
 
     def __init__(
         self,
@@ -1446,7 +1446,7 @@ class GetRolloutRequest(_message.Message):
     """
     wait_s: _builtins.float
     """Delay the response by up to this many seconds, until the workload, its rollout or one of its tasks has changed
-    after `wait_revision`. The wait is limited to 5 seconds and to half of the deadline. Older coordinators do not wait.
+    after `wait_revision`. The wait is limited to 5 seconds and to half of the deadline.
     """
     wait_revision: _builtins.int
     """The `header.revision` of the previous response, which may be from another coordinator."""
@@ -1624,9 +1624,9 @@ class GetRolloutResponse(_message.Message):
     this value. Absent if there is no such task, or if the request has no `wait_s`.
     """
     readiness_failure: _builtins.str
-    """With `rollout.rollbackRelease`, why a new task has used up the retries of its readiness probe. Since 0.12."""
+    """With `rollout.rollbackRelease`, why a new task has used up the retries of its readiness probe."""
     start_failed: _builtins.bool
-    """The task that `crashing` and `last_crash` describe has failed to start, so it has no output. Since 0.14."""
+    """The task that `crashing` and `last_crash` describe has failed to start, so it has no output."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1646,16 +1646,14 @@ class GetRolloutResponse(_message.Message):
         """
 
     @_builtins.property
-    def outcome(self) -> Global___RolloutOutcome:
-        """Absent if the coordinator is older than 0.6."""
-
+    def outcome(self) -> Global___RolloutOutcome: ...
     @_builtins.property
     def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The codes of some entries of `waiting` and `hindrances`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+        """The codes of some entries of `waiting` and `hindrances`, by text, as `CODE` or `CODE/SUBJECT`."""
 
     @_builtins.property
     def wait(self) -> Global___RolloutWait:
-        """Absent if the leader is about to act, or if only the tasks themselves are starting or stopping. Since 0.14."""
+        """Absent if the leader is about to act, or if only the tasks themselves are starting or stopping."""
 
     def __init__(
         self,
@@ -1752,7 +1750,7 @@ class UpdateRolloutRequest(_message.Message):
     keep_files: _builtins.bool
     """With RESTART of a Compose service, keep the files that the old containers wrote outside of volumes."""
     images_resolved: _builtins.bool
-    """For RESTART: the caller has used ResolveImages, so the coordinator does not pull. Since 0.12."""
+    """For RESTART: the caller has used ResolveImages, so the coordinator does not pull."""
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -1818,7 +1816,7 @@ class UpdateRolloutResponse(_message.Message):
 
     @_builtins.property
     def reason_codes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`. Since 0.12."""
+        """The codes of some entries of `warnings`, by text, as `CODE` or `CODE/SUBJECT`."""
 
     def __init__(
         self,
@@ -1977,7 +1975,7 @@ class ReadLogsRequest(_message.Message):
     all_workloads: _builtins.bool
     """Read all workloads of the namespace. Requires `history`, and cannot be combined with `workload` or `task_id`."""
     since_ms: _builtins.int
-    """Return only output from this Unix time on. If set, it replaces `since_s`. Coordinators older than 0.14 ignore it."""
+    """Return only output from this Unix time on. If set, it replaces `since_s`."""
     until_ms: _builtins.int
     """Return only output before this Unix time. `tail_lines` counts back from it, and `follow` ends at it.
     0 means no limit. See `ReadLogsResponse.until_ms`.
@@ -2043,12 +2041,10 @@ class ReadLogsResponse(_message.Message):
     """Explains why some of the requested history is missing. A message with a notice has no data."""
     history_complete: _builtins.bool
     """Marks the phases of a request with `history`, in messages without data. It is false in the first message, and true
-    after the existing output has been sent. Coordinators older than 0.5 ignore `history` and never set this field.
+    after the existing output has been sent.
     """
     until_ms: _builtins.int
-    """Confirms the request's `until_ms` in the first message, which has no data. Coordinators older than 0.14 ignore the
-    limit and never set this field.
-    """
+    """Confirms the request's `until_ms` in the first message, which has no data."""
     @_builtins.property
     def batch(self) -> Global___ReadLogsBatch:
         """Several responses in one message, if the request has `batched`. The other fields are then unset."""

@@ -114,7 +114,7 @@ class WorkloadServiceServicer:
 
     def ResolveImages(self, request, context):
         """Look up the digests of new or pulled registry tags, and record them for the Compose project's next deployment. No
-        workload is changed. Since 0.12.
+        workload is changed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -161,7 +161,7 @@ class WorkloadServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FindRisks(self, request, context):
-        """List the risks for which ApplyWorkload would reject a manifest. This may query nodes and registries. Since 0.15.
+        """List the risks for which ApplyWorkload would reject a manifest. This may query nodes and registries.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -741,8 +741,7 @@ class TaskServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ExecTaskAsUser(self, request_iterator, context):
-        """Like ExecTask, but run the command as `start.user` inside a container. This is a separate method so that
-        coordinators and agents before 0.7 reject the call instead of ignoring the user.
+        """Like ExecTask, but run the command as `start.user` inside a container.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
