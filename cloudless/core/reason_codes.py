@@ -1,8 +1,8 @@
 """Reason codes, which let programs identify a message without depending on its wording.
 
 A status, error or validation problem has a `reason_code` field next to its message. A response with a list of messages
-has a `reason_codes` map from message to code. The value is `CODE` or `CODE/SUBJECT`. A message without a code may come
-from an older release, and is identified by `core.legacy_messages`.
+has a `reason_codes` map from message to code. The value is `CODE` or `CODE/SUBJECT`. `core.record_migration` adds the
+codes to records that were stored without them.
 """
 
 from __future__ import annotations
@@ -10,9 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-
-from cloudless.core import feature_gates, legacy_messages
-from cloudless.core.versions import has_reached
 
 
 class ReasonCode(StrEnum):
@@ -70,32 +67,23 @@ class ReasonCode(StrEnum):
     """A backup target responds but lacks its repositories, as with an unmounted disk."""
     BACKUP_LIMIT = "backup-limit"
     """A volume has outgrown its backup method, and the error suggests another one."""
-    REPLAY_FAILED = "replay-failed"
-    """A backup was downloaded, but its write-ahead log could not be replayed onto it."""
     VOLUME_REPLACED = "volume-replaced"
     """A requested backup did not start, because its directory was no longer the volume's current data."""
-
-    @property
-    def marker(self) -> str:
-        """The words that a message with this code must contain, because older releases search for them."""
-        return legacy_messages.MARKERS[self]
 
     def with_subject(self, *parts: object) -> str:
         return "/".join(map(str, (self, *parts)))
 
-    def find_subject(self, message: str, reason_code: str) -> str | None:
-        """Return the subject, which may be empty, or None if the message has another reason."""
-        if not reason_code:
-            return legacy_messages.parse_subject(self, message) if message else None
+    def find_subject(self, reason_code: str) -> str | None:
+        """Return the subject, which may be empty, or None if the code is another one."""
         code, _, subject = reason_code.partition("/")
         return subject if code == self else None
 
-    def matches(self, message: str, reason_code: str) -> bool:
-        return self.find_subject(message, reason_code) is not None
+    def matches(self, reason_code: str) -> bool:
+        return self.find_subject(reason_code) is not None
 
     def select(self, messages: Iterable[str], reason_codes: Mapping[str, str]) -> dict[str, str]:
         """Return the messages of a response that have this reason, with their subjects."""
-        subjects = {message: self.find_subject(message, reason_codes.get(message, "")) for message in messages}
+        subjects = {message: self.find_subject(reason_codes.get(message, "")) for message in messages}
         return {message: subject for message, subject in subjects.items() if subject is not None}
 
 
@@ -108,8 +96,3 @@ class Reason:
 
     def __bool__(self) -> bool:
         return bool(self.message)
-
-
-def to_stored_code(reason_code: str, feature_level: str) -> str:
-    """Return the value to store in etcd, which is empty while older coordinators may be running."""
-    return reason_code if reason_code and has_reached(feature_level, feature_gates.REASON_CODES) else ""

@@ -29,6 +29,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from cloudless.core.keys import Key
 from cloudless.core.model import ContainerSettings, Record, ServiceSpec, SidecarOf
+from cloudless.core.record_migration import migrate
 from cloudless.rpc.v1 import objects_pb2 as pb
 
 FORMAT = 1
@@ -330,7 +331,7 @@ def encode_record(record: Record) -> bytes:
 
 
 def decode_record(key: Key, value: bytes) -> Record:
-    """Decode the record that is stored under `key`.
+    """Decode the record that is stored under `key`, and complete it with `migrate`.
 
     Raises Malformed if the bytes cannot be parsed, if the format is newer than this version supports, or if the
     record's kind or name does not match the key.
@@ -350,4 +351,4 @@ def decode_record(key: Key, value: bytes) -> Record:
     # The indexes of the state machine rely on this match.
     if (parts := declaration.find_parts(record)) is not None and parts != key.parts:
         raise Malformed(f"record {'/'.join(parts)} is stored under the wrong key ({'/'.join(key.parts)})")
-    return record
+    return migrate(record)

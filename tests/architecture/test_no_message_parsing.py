@@ -1,4 +1,4 @@
-"""Only the fallbacks for older releases identify a message by its wording. Other code uses `core.reason_codes`.
+"""Code identifies a message with `core.reason_codes`, not by its wording. `ALLOWED` lists the exceptions.
 
 The check is a heuristic: it finds searches for constant text in values that are named like messages. Adapters are
 exempt, because they classify the errors of other programs.
@@ -20,13 +20,16 @@ JS_SEARCH = re.compile(
     rf"|(?:[a-z]{{3}}[^/]*/|[A-Z])\.(?:test|exec)\((?:\w+\.)*(?:{NAMES})\)"
 )
 ALLOWED = {
-    "core/legacy_messages.py": "the fallbacks",
+    "core/record_migration.py": "adds the codes to records that were stored without them",
+    "core/backups/volumes/replay_failures.py": "restores and verification attempts store no code",
+    "client/operations/cluster/binding_id.py": "a 0.14 coordinator reports a drill only as a problem",
+    "core/monitoring/problems/workload_problems.py": "omits a prefix for display",
     "client/compose/pull.py": "an error of Docker",
     "client/operations/artifacts/docker_save.py": "errors of Docker",
     "core/orchestration/prefetch/prefetch_status.py": "an error of the operating system",
     "client/compose/run.py": "the path of a manifest field",
     "cli/commands/workload/command_group.py": "prints the first line separately",
-    "client/compose/writable_folders/kept_files.py": "shows a folder's local path instead of its name",
+    "client/compose/writable_folders/kept_files.py": "shows a folder's local path, and suggests commands for its files",
     "core/text/folder_names.py": "adds the path to a generated name for display",
     "client/operations/node_drain.py": "omits repeated progress lines",
     "coordinator/controllers/autopilot.py": "shortens an error of etcd for display",
@@ -38,9 +41,7 @@ def is_message(node):
 
 
 def is_constant_text(node):
-    return isinstance(node, ast.Constant | ast.JoinedStr | ast.Tuple) or bool(
-        re.search("[A-Z]{3}|marker", ast.unparse(node))
-    )
+    return isinstance(node, ast.Constant | ast.JoinedStr | ast.Tuple) or bool(re.search("[A-Z]{3}", ast.unparse(node)))
 
 
 def parses_message(node):

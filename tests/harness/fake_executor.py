@@ -24,6 +24,7 @@ from dataclasses import dataclass, field, replace
 
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.core.model import Instance, Probe, TaskSpec
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.tasks.environment import TASK_ID_VARIABLE
 from cloudless.core.tasks.resource_usage import Usage
 from cloudless.errors import ExecutorError, NotFound, PermanentError, TemporaryError
@@ -53,7 +54,16 @@ class FakeMachine:
         self.executions = 0
         self.refuse: list[ExecutorError] = []
 
-    def end(self, task_id: str, attempt: int, *, exit_code: int = 0, signal_number: int = 0, message: str = "") -> None:
+    def end(
+        self,
+        task_id: str,
+        attempt: int,
+        *,
+        exit_code: int = 0,
+        signal_number: int = 0,
+        message: str = "",
+        reason_code: str = "",
+    ) -> None:
         """End an attempt, as if it had by itself."""
         found = self.attempts[task_id, attempt]
         if found.instance.running:
@@ -64,6 +74,7 @@ class FakeMachine:
                 exit_code=-1 if signal_number else exit_code,
                 signal=signal_number,
                 message=message,
+                reason_code=reason_code,
                 finished_at_ms=self.clock.wall_ms(),
                 ran_s=self.clock.monotonic_s() - found.started_s,
             )
@@ -212,6 +223,7 @@ class FakeExecutor:
                 *key,
                 signal_number=signal.SIGKILL,
                 message=f"the task was killed because it ran out of memory (limit {limit_mb} MB)",
+                reason_code=ReasonCode.OUT_OF_MEMORY,
             )
         if words[0] == "print":
             machine.write(*key, b"".join(f"{words[1]} {n}\n".encode() for n in range(int(words[2]))))

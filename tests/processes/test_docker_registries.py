@@ -128,5 +128,6 @@ async def test_a_pinned_image_survives_a_moved_tag_and_never_falls_back_to_it(do
         await docker.prepare(request)
         for _ in range(2):  # The containerd image store may keep the name with the digest until the second pass.
             await remove_unused_images(docker.engine, ledger, [], set, 1)
-        with pytest.raises(ImageMissing, match=ReasonCode.DIGEST_MISSING.marker):
+        with pytest.raises(ImageMissing, match="the registry does not have the digest") as raised:
             await docker.prepare(request)
+        assert raised.value.reason_code == ReasonCode.DIGEST_MISSING

@@ -125,7 +125,7 @@ def classify_pull_error(image: str, message: str, login: ImageLogin | None = Non
     if error_type is ImageMissing:
         if not is_denied and "@" in image and not _contains_any(("no match", "invalid"), message):
             return ImageMissing(
-                f"{ReasonCode.DIGEST_MISSING.marker} of image {image}: {message}",
+                f"the registry does not have the digest of image {image}: {message}",
                 hint="push that version again, or deploy another one, for example with `compose up --pull always`",
             ).with_reason(ReasonCode.DIGEST_MISSING)
         if not is_denied:

@@ -31,6 +31,7 @@ from typing import Any
 from cloudless.adapters.host import procfs
 from cloudless.adapters.process.cgroups import TaskGroup
 from cloudless.core.model import Instance
+from cloudless.core.record_migration import infer_status_code
 from cloudless.core.tasks.environment import TASK_ID_VARIABLE
 
 
@@ -139,6 +140,7 @@ class Attempt:
         exit_status = _read_json(self.path / "exit.json")
         if not exit_status:
             return None
+        message = str(exit_status.get("message", ""))
         return self._instance(
             state,
             running=False,
@@ -146,9 +148,10 @@ class Attempt:
             signal=int(exit_status.get("signal", 0)),
             finished_at_ms=int(exit_status.get("finished_at_ms", 0)),
             ran_s=float(exit_status.get("ran_s", 0.0)),
-            message=str(exit_status.get("message", "")),
+            message=message,
             interrupted=bool(exit_status.get("interrupted")),
-            reason_code=str(exit_status.get("reason_code", "")),
+            # A shim outlives upgrades, and may write no code.
+            reason_code=str(exit_status.get("reason_code") or infer_status_code(message)),
         )
 
     def _record_lost(self, state: State) -> Instance:

@@ -33,6 +33,7 @@ from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.core.backups.volumes.presets import PRESETS, is_dump
+from cloudless.core.backups.volumes.replay_failures import REPLAY_ERROR
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.model import HeldVolume
@@ -166,7 +167,7 @@ class SnapshotDownloader:
                 hint = (
                     "select an earlier time, or restore a backup without its later commits with `backup restore --id`"
                 )
-                raise BackupError(f"cannot use the archived log: {error.message}", hint=hint) from error
+                raise BackupError(f"{REPLAY_ERROR}: {error.message}", hint=hint) from error
 
     async def _check(
         self, request: pb.VerifySnapshotRequest, reader: SnapshotReader, tags: SnapshotTags, progress: Progress

@@ -30,6 +30,7 @@ from cloudless.agent.state.migration import migrate_head
 from cloudless.core.cluster.seeds.address_cache import KnownCoordinator
 from cloudless.core.identity.trusted_coordinators import EnrolledCoordinators
 from cloudless.core.model import IdentityRecord, TaskDesired, TaskObserved
+from cloudless.core.record_migration import migrate_report
 from cloudless.core.tasks.disconnect_timeout import LastContact
 from cloudless.core.tasks.state_machine import observe
 from cloudless.core.tasks.state_machine_types import LocalTask
@@ -207,7 +208,7 @@ def _to_entry(task: LocalTask) -> agent_pb2.JournaledTask:
 
 def _from_entry(name: str, entry: agent_pb2.JournaledTask) -> LocalTask:
     desired = from_message(entry.desired, TaskDesired)
-    observed = from_message(entry.observed, TaskObserved)
+    observed = migrate_report(from_message(entry.observed, TaskObserved))
     if desired.id != name or observed.task_id != name:
         raise Malformed(
             f"the journal entry for task {desired.id!r} is invalid: its task IDs do not match the entry name"

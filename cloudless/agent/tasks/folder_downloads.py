@@ -25,7 +25,6 @@ from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_f
 from cloudless.agent.state.volumes import STAGING_PREFIX, data_path
 from cloudless.core.artifacts.file_index import Entry
 from cloudless.core.artifacts.index_encoding import Blob
-from cloudless.core.legacy_messages import KEPT_FILES_MARKER
 from cloudless.core.model import TaskDesired, Volume
 from cloudless.core.volumes.folder_sync import ROOT
 from cloudless.errors import PermanentError, TemporaryError
@@ -168,7 +167,8 @@ def _describe_kept(volume: Volume, kept: list[str]) -> str:
     names = ", ".join(ascii(path[-NAME_LENGTH_MAX:])[1:-1] for path in kept[:NAMES_SHOWN_MAX])
     more = f" and {len(kept) - NAMES_SHOWN_MAX} more" if len(kept) > NAMES_SHOWN_MAX else ""
     # The parts of a task message are joined with "; ", so this part must not contain that separator.
+    # The CLI reads the paths from the text after "pushed folder".
     return (
-        f"volume {volume.claim} {KEPT_FILES_MARKER} version of these files instead of the version in the "
+        f"volume {volume.claim} keeps its own version of these files instead of the version in the "
         f"pushed folder {volume.folder}: {names}{more}"
     )

@@ -38,7 +38,7 @@ from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, 
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
-from cloudless.client.compose.writable_folders.kept_files import describe_kept_files, read_folder_warning
+from cloudless.client.compose.writable_folders.kept_files import describe_kept_files
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import execute_command
@@ -298,7 +298,7 @@ def start_one_off(
     with remove_on_exit(client, manifest, invocation.hooks):
         apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
         task = wait_for(poll, options.timeout_s, f"started: {name}")
-        if warning := read_folder_warning(task):
+        if warning := task.observed.folder_warning:
             warn(describe_kept_files(prepared, warning))
         yield task
 

@@ -16,9 +16,7 @@ from cloudless.coordinator.api.workload_admission import authorize_change
 from cloudless.coordinator.identity.caller import is_viewer, may_see
 from cloudless.core.manifest import redact_record
 from cloudless.core.orchestration import task_display_state, task_restart_and_stop
-from cloudless.core.reason_codes import ReasonCode, to_stored_code
 from cloudless.core.state import Task, View
-from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -63,8 +61,7 @@ class TaskHandlers:
     async def StopTask(self, request: pb.StopTaskRequest, context: Any) -> pb.StopTaskResponse:
         def decide(view: View) -> WriteDecision:
             task = _get_modifiable_task(view, request.task_id)
-            code = to_stored_code(ReasonCode.STOPPED_BY_USER, feature_level_of(view))
-            change = task_restart_and_stop.stop(task, self._access.clock.wall_ms(), reason_code=code)
+            change = task_restart_and_stop.stop(task, self._access.clock.wall_ms())
             message = f"stopped on {task.desired.node_id}"
             return WriteDecision(with_puts(change, self._access.event("TaskStopped", f"task/{task.id}", message)), {})
 

@@ -41,9 +41,8 @@ from cloudless.core.cluster.membership.membership_queries import (
 from cloudless.core.keys import Kind
 from cloudless.core.model import AutopilotRecord, AutopilotStatus, AutopilotWait
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.reason_codes import to_stored_code
 from cloudless.core.state import Applied
-from cloudless.core.state.cluster_view import feature_level_of, revision_of
+from cloudless.core.state.cluster_view import revision_of
 from cloudless.errors import CloudlessError, Fenced, LeaseLost
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import cluster_pb2 as pb
@@ -306,11 +305,10 @@ class Autopilot:
         reasons for waiting.
         """
         stored = autopilot_status_of(self._replica.machine)
-        level = feature_level_of(self._replica.machine)
         status = AutopilotStatus(
             term=term,
             doing=self._last_action,
-            waits=tuple(replace(wait, reason_code=to_stored_code(wait.reason_code, level)) for wait in decision.waits),
+            waits=decision.waits,
             since_ms=stored.since_ms,
             dropped_member_ids=tuple(self._dropped),
             voters_peak=count_peak_voters(self._replica.machine, len(self._members.voters())),

@@ -51,7 +51,7 @@ def find_crash(before: TaskObserved | None, after: TaskObserved) -> Crash | None
     # Agents report only the latest state, so an attempt may have ended without a report.
     reported = before.attempt - (before.state not in _ENDED) if before else 0
     if after.state in _ENDED and after.started_at_ms and after.attempt > reported:
-        if not ReasonCode.EXITED.matches(after.message, after.reason_code):
+        if not ReasonCode.EXITED.matches(after.reason_code):
             return Crash(after.attempt, f"{status}: {after.message}", after.attempt - reported)
         return Crash(after.attempt, after.message, after.attempt - reported) if after.exit_code else None
     if after.attempt - 1 <= reported or not _may_have_run(before, after):

@@ -294,7 +294,7 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     if others:
         return Forbidden(
             f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and "
-            f"{ReasonCode.NAMESPACE_FORBIDDEN.marker} {', '.join(others[:3])}",
+            f"cannot access namespace {', '.join(others[:3])}",
             reason_code=ReasonCode.NAMESPACE_FORBIDDEN,
         )
     return Allowed()

@@ -36,9 +36,9 @@ from cloudless.core.orchestration.task_start_requests import OutgoingTask, descr
 from cloudless.core.orchestration.task_transactions import DecisionStamp, Template, stop_task
 from cloudless.core.orchestration.volumes.move_restarts import follows_protected_volume
 from cloudless.core.plan import Change, PutRecord
-from cloudless.core.reason_codes import ReasonCode, to_stored_code
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.scheduling import FreeCapacity
-from cloudless.core.state.cluster_view import Task, View, Workload, feature_level_of
+from cloudless.core.state.cluster_view import Task, View, Workload
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.core.waits import Wait, WaitReason
 
@@ -110,7 +110,6 @@ class StopPlanner:
         if replaced_by is not None and replaced_by.desired.successor_id == occupant.task.id and not occupant.staying:
             self.changes.append(cancel_successor(occupant.task, replaced_by, self.stamp, reason))
         else:
-            code = to_stored_code(code, feature_level_of(self.view))
             self.changes.append(stop_task(occupant.task, self.stamp, reason, replaced_by=replaced_by, reason_code=code))
 
     def _stop_all(self, occupants: Iterable[Occupant], reason: str) -> None:
@@ -319,7 +318,7 @@ class StopPlanner:
         to_stop = [occupant for occupant in due if not self._prefetch.must_wait(occupant)]
         for occupant in to_stop:
             if reason := self._stop_first_reasons.get(occupant.task.id):
-                self._stop(occupant, f"{ReasonCode.STOPS_FIRST.marker} {reason}", code=ReasonCode.STOPS_FIRST)
+                self._stop(occupant, f"the old task stops first because {reason}", code=ReasonCode.STOPS_FIRST)
             else:
                 self._stop(occupant, "the task is outdated and must terminate before its replacement starts")
         if len(outdated) > len(to_stop):

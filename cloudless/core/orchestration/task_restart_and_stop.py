@@ -22,8 +22,6 @@ from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View, find_runtime_failure
 from cloudless.errors import Conflict
 
-STOPPED_BY_USER = ReasonCode.STOPPED_BY_USER.marker
-"""This reason is stored in task records and compared later, so it must not be reworded."""
 _STARTING_STATES = (None, TaskState.ACCEPTED, TaskState.STARTING)
 
 
@@ -72,10 +70,11 @@ def restart(view: View, task: Task, now_ms: int) -> Restart:
     return Restart(change, attempt)
 
 
-def stop(task: Task, now_ms: int, reason: str = STOPPED_BY_USER, *, reason_code: str = "") -> Change:
+def stop(task: Task, now_ms: int) -> Change:
     """Return the change that stops a task. Raises Conflict if the task is already stopping or has terminated."""
     _require_active(task)
-    return stop_task(task, DecisionStamp(task.desired.term, now_ms), reason, reason_code=reason_code)
+    stamp = DecisionStamp(task.desired.term, now_ms)
+    return stop_task(task, stamp, "stopped by a user", reason_code=ReasonCode.STOPPED_BY_USER)
 
 
 def _require_active(task: Task) -> None:

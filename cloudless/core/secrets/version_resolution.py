@@ -10,7 +10,6 @@ from cloudless.core.model import SecretVersion, WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration.revisions import SpecChange, change_spec, find_revision, is_rollout_complete
 from cloudless.core.orchestration.status_summary import WorkloadState, summarize_workload
 from cloudless.core.plan import Change, Precondition
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.secrets.page_configs import is_project_page, require_valid_pages
 from cloudless.core.secrets.references import (
     SecretReference,
@@ -139,10 +138,7 @@ def describe_outdated(view: View, namespace: str, name: str) -> tuple[str, ...]:
                 f"the tasks still use version {reference.version} of {reference.kind.value} {reference.name}, but "
                 f"the newest version is {stored.newest.number}"
             )
-    hint = (
-        f"to use the latest secrets and configs, run `cloudless workload restart {name} -n {namespace} "
-        f"{ReasonCode.OUTDATED_VALUES.marker}`"
-    )
+    hint = f"to use the latest secrets and configs, run `cloudless workload restart {name} -n {namespace} --new-values`"
     return (f"{'; '.join(dict.fromkeys(older))}; {hint}",) if older else ()
 
 

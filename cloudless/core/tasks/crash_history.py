@@ -31,13 +31,11 @@ class FailureReason(StrEnum):
     NOT_READY = "not-ready"
 
 
-def classify_exit(message: str, reason_code: str) -> FailureReason:
-    if ReasonCode.OUT_OF_MEMORY.matches(message, reason_code):
+def classify_exit(reason_code: str) -> FailureReason:
+    if ReasonCode.OUT_OF_MEMORY.matches(reason_code):
         return FailureReason.OUT_OF_MEMORY
     return (
-        FailureReason.STOPPED_EXTERNALLY
-        if ReasonCode.STOPPED_EXTERNALLY.matches(message, reason_code)
-        else FailureReason.EXITED
+        FailureReason.STOPPED_EXTERNALLY if ReasonCode.STOPPED_EXTERNALLY.matches(reason_code) else FailureReason.EXITED
     )
 
 

@@ -419,7 +419,7 @@ def _ended(task: LocalTask, instance: Instance, now: Moment) -> Outcome:
         task = _record_exit(
             task,
             instance,
-            FailureReason.HEALTH_CHECK if unhealthy else classify_exit(message, instance.reason_code),
+            FailureReason.HEALTH_CHECK if unhealthy else classify_exit(instance.reason_code),
             message,
         )
     if condition is RestartCondition.NEVER or (condition is RestartCondition.ON_FAILURE and succeeded):

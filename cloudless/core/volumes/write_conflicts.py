@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from cloudless.core.legacy_messages import NOT_STARTED_MARKER
 from cloudless.core.model import TaskObserved, Volume
 from cloudless.core.reason_codes import Reason, ReasonCode
 
+NOT_STARTED = "not started: "
 _HOLDER = re.compile(r"([^/]+)/([0-9]{1,9})/([^/]+)")
 
 
@@ -54,12 +54,9 @@ def find_overlaps(volumes: Iterable[Volume], others: Iterable[Volume]) -> Iterat
 
 
 def describe_block(holder: Holder, kind: str) -> Reason:
-    """Return the status message for a task that cannot start because another database server uses its data.
-
-    Older coordinators parse the first clause of the message, so it must not change.
-    """
+    """Return the status message for a task that cannot start because another database server uses its data."""
     return Reason(
-        f"{NOT_STARTED_MARKER}volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
+        f"{NOT_STARTED}volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
         f"{holder.workload} uses, and a second server would corrupt it. This task will start when the first server "
         "exits. Scale down or delete the extra server. If concurrent access is safe, set `shared: true` on the mount",
         ReasonCode.DATABASE_IN_USE.with_subject(holder.claim, holder.slot, holder.workload),
@@ -68,6 +65,6 @@ def describe_block(holder: Holder, kind: str) -> Reason:
 
 def find_holder(report: TaskObserved | None) -> Holder | None:
     """Return the replica whose database server prevents a task from starting, or None."""
-    subject = ReasonCode.DATABASE_IN_USE.find_subject(report.message, report.reason_code) if report else None
+    subject = ReasonCode.DATABASE_IN_USE.find_subject(report.reason_code) if report else None
     match = _HOLDER.fullmatch(subject) if subject else None
     return Holder(match[1], match[3], int(match[2])) if match else None

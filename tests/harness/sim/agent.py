@@ -175,10 +175,21 @@ class SimMachine(FakeMachine):
         self._node_id = node_id
         self._tell = tell
 
-    def end(self, task_id: str, attempt: int, *, exit_code: int = 0, signal_number: int = 0, message: str = "") -> None:
+    def end(
+        self,
+        task_id: str,
+        attempt: int,
+        *,
+        exit_code: int = 0,
+        signal_number: int = 0,
+        message: str = "",
+        reason_code: str = "",
+    ) -> None:
         if self.attempts[task_id, attempt].instance.running:
             self._tell(Finished(self._node_id, task_id, attempt))
-        super().end(task_id, attempt, exit_code=exit_code, signal_number=signal_number, message=message)
+        super().end(
+            task_id, attempt, exit_code=exit_code, signal_number=signal_number, message=message, reason_code=reason_code
+        )
 
     def running(self) -> list[tuple[str, int]]:
         return sorted(key for key, attempt in self.attempts.items() if attempt.instance.running)

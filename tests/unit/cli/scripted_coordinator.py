@@ -86,8 +86,10 @@ def to_status(error: CloudlessError) -> Any:
         message=error.message,
         hint=error.hint,
         retryable=error.retryable,
+        reason_code=error.reason_code,
         problems=[
-            Problem(field=p.field, message=p.message, workload=p.workload) for p in getattr(error, "problems", ())
+            Problem(field=p.field, message=p.message, workload=p.workload, reason_code=p.reason_code)
+            for p in getattr(error, "problems", ())
         ],
     )
     packed = AnyMessage()

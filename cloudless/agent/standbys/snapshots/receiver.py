@@ -91,9 +91,9 @@ async def download_chunks(dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start
     except (grpc.aio.AioRpcError, AgentUnreachable) as error:
         if isinstance(error, grpc.aio.AioRpcError) and find_detail(error) is not None:
             raise from_rpc_error(error) from error
-        raise AgentUnreachable(
-            f"{ReasonCode.SOURCE_UNREACHABLE.marker} {node_id} at {start.source_address}"
-        ).with_reason(ReasonCode.SOURCE_UNREACHABLE) from error
+        raise AgentUnreachable(f"no direct connection to node {node_id} at {start.source_address}").with_reason(
+            ReasonCode.SOURCE_UNREACHABLE
+        ) from error
 
 
 async def _read_call(call: Any, dialer: Dialer, start: pb.ReceiveSnapshotRequest.Start) -> Chunks:

@@ -16,7 +16,7 @@ def convert_stream_errors(*, incremental: bool) -> Iterator[None]:
     try:
         yield
     except StreamError as error:
-        summary = ReasonCode.INCREMENT_FAILED.marker if incremental else "the snapshot transfer failed"
+        summary = "the incremental transfer failed" if incremental else "the snapshot transfer failed"
         raise TemporaryError(
             f"{summary}: {error}", hint="existing copies are unchanged; check the kernel logs of both nodes"
         ).with_reason(ReasonCode.INCREMENT_FAILED if incremental else "") from error

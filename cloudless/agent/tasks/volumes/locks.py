@@ -123,5 +123,5 @@ def list_lock_keys(desired: TaskDesired) -> tuple[str, ...]:
 
 def describe_wait(task_id: str, data: str = "the same volume") -> Reason:
     """Return the status of a task that cannot start until the given task has stopped using `data`."""
-    code = ReasonCode.WAITING_FOR_WRITER
-    return Reason(f"waiting for task {task_id} {code.marker} using {data}", code.with_subject(task_id))
+    code = ReasonCode.WAITING_FOR_WRITER.with_subject(task_id)
+    return Reason(f"waiting for task {task_id} to stop because it is using {data}", code)

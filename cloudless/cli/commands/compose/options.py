@@ -69,7 +69,7 @@ class ProjectCommand(ComposeCommand):
         except Denied as error:
             from cloudless.core.reason_codes import ReasonCode
 
-            if not selection.namespace and ReasonCode.NAMESPACE_FORBIDDEN.matches(error.message, error.reason_code):
+            if not selection.namespace and ReasonCode.NAMESPACE_FORBIDDEN.matches(error.reason_code):
                 error.hint = (
                     "the namespace is derived from the project name, which defaults to the directory name; select the "
                     "project with `-p NAME`, and an existing preview with `--preview NAME`"

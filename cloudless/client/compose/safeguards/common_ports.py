@@ -87,7 +87,7 @@ def _list_blocked_ports(client: Client, error: Conflict) -> list[int]:
 
 def _find_port(problem: FieldViolation) -> int:
     """Return the common port that a problem reports as reserved, or 0."""
-    subject = ReasonCode.PORT_RESERVED.find_subject(problem.message, problem.reason_code)
+    subject = ReasonCode.PORT_RESERVED.find_subject(problem.reason_code)
     return next((port for port in UNCOMMON_PORTS if subject == f"{port}/tcp"), 0)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -15,7 +16,6 @@ from cloudless.client.compose.writable_folders.local_databases import is_sqlite_
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
-from cloudless.core.legacy_messages import parse_folder_warning, parse_kept_paths
 from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
 from cloudless.rpc.v1.workload_pb2 import Task
 
@@ -32,8 +32,8 @@ def report_kept_files(client: Client, prepared: PreparedProject) -> Iterator[Non
     def report_warnings() -> None:
         messages = []
         for task_id, task in _find_warned_tasks(client, prepared.conversion).items():
-            message = describe_kept_files(prepared, read_folder_warning(task))
-            is_unapplied = task.state == "RUNNING" and _list_overwrites(prepared, read_folder_warning(task))
+            message = describe_kept_files(prepared, task.observed.folder_warning)
+            is_unapplied = task.state == "RUNNING" and _list_overwrites(prepared, task.observed.folder_warning)
             if task_id not in existing or is_unapplied:
                 messages.append(message)
         for message in dict.fromkeys(messages):
@@ -46,10 +46,6 @@ def report_kept_files(client: Client, prepared: PreparedProject) -> Iterator[Non
             report_warnings()
         raise
     report_warnings()
-
-
-def read_folder_warning(task: Task) -> str:
-    return task.observed.folder_warning or parse_folder_warning(task.observed.message)
 
 
 def describe_kept_files(prepared: PreparedProject, message: str) -> str:
@@ -66,13 +62,19 @@ def describe_kept_files(prepared: PreparedProject, message: str) -> str:
 def _list_overwrites(prepared: PreparedProject, message: str) -> list[str]:
     commands = []
     for name, folder in prepared.conversion.prerequisites.folders.items():
-        commands += [_suggest_overwrite(prepared, folder, path) for path in parse_kept_paths(message, name)]
+        commands += [_suggest_overwrite(prepared, folder, path) for path in _parse_kept_paths(message, name)]
     return list(filter(None, commands))
+
+
+def _parse_kept_paths(warning: str, folder: str) -> list[str]:
+    """Return the paths that a `folder_warning` lists for a folder. Long or unusual names are cut or escaped."""
+    match = re.search(rf"pushed folder {re.escape(folder)}: (.*?)(?: and \d+ more)?(?:; |$)", warning)
+    return match[1].split(", ") if match else []
 
 
 def _find_warned_tasks(client: Client, conversion: Conversion) -> dict[str, Task]:
     tasks = list_tasks(client, conversion.namespace) if conversion.prerequisites.folders else ()
-    return {task.desired.id: task for task in tasks if read_folder_warning(task)}
+    return {task.desired.id: task for task in tasks if task.observed.folder_warning}
 
 
 def _suggest_overwrite(prepared: PreparedProject, folder: Folder, path: str) -> str:

@@ -173,7 +173,7 @@ def wait_for_replacement(client: Client, dead_id: str, new_id: str, timeout_s: f
         blockers = [
             wait.reason
             for wait in response.status.waits
-            if wait.subject == dead_id and ReasonCode.MEMBER_REMOVAL_BLOCKED.matches(wait.reason, wait.reason_code)
+            if wait.subject == dead_id and ReasonCode.MEMBER_REMOVAL_BLOCKED.matches(wait.reason_code)
         ]
         return False, None, "; ".join([progress, *blockers])
 

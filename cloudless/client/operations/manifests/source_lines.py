@@ -38,7 +38,7 @@ class SourceLines:
         line: int = node.start_mark.line
         while path and (step := _find_child(node, path)):
             line, node, path = step
-        name = ReasonCode.INVALID_KEY.find_subject(problem.message, problem.reason_code)
+        name = ReasonCode.INVALID_KEY.find_subject(problem.reason_code)
         if not path and isinstance(node, yaml.MappingNode):
             lines = (key.start_mark.line for key, _ in node.value if key.value == name)
             line = next(lines, line)

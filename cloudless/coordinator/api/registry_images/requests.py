@@ -9,7 +9,6 @@ from cloudless.coordinator.api.registry_images.resolver import ImageResolver, li
 from cloudless.coordinator.workers.manifest_cache import Manifests
 from cloudless.core.compose_labels import STOPPED_ANNOTATION
 from cloudless.core.model import ImagePullPolicy, WorkloadRecord
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.lookups import ON_START
 from cloudless.core.registry_images.rollbacks import describe_rejected_pulls
 from cloudless.core.state import View
@@ -19,7 +18,7 @@ from cloudless.errors import FieldViolation, InvalidSpec
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 
 _LOADED_IMAGE_WARNING = (
-    f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: a node has built or loaded another image with this tag, but the service "
+    "the image is not updated: a node has built or loaded another image with this tag, but the service "
     "is pinned to a registry digest; set `pull_policy: never` to use the node's image"
 )
 

@@ -20,7 +20,6 @@ from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.plan import platforms
 from cloudless.core.manifest import WorkloadManifest
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.lookups import (
     NODES_MAX,
     Lookup,
@@ -178,7 +177,7 @@ def with_resolved(workload: W, resolutions: Iterable[Resolution]) -> W:
 
 def list_failed_pulls(workload: AnyWorkload, resolutions: Iterable[Resolution]) -> list[str]:
     failed = (item for item in resolutions if item.error and item.lookup.pulls and workload in item.lookup.workloads)
-    return [f"{ReasonCode.IMAGE_NOT_UPDATED.marker}: {item.error}" for item in failed]
+    return [f"the image is not updated: {item.error}" for item in failed]
 
 
 def _list_pulled(resolutions: Iterable[Resolution]) -> list[Resolution]:

@@ -119,7 +119,7 @@ class AgentStandbyStorage:
         try:
             await self._copy(source, target, snapshot, existing, on_copied)
         except CloudlessError as error:
-            if not ReasonCode.INCREMENT_FAILED.matches(error.message, error.reason_code):
+            if not ReasonCode.INCREMENT_FAILED.matches(error.reason_code):
                 raise
             logger.warning(
                 "sending volume {} to node {node} in full: {}", snapshot.volume_id, error, node=target.node_id
@@ -142,7 +142,7 @@ class AgentStandbyStorage:
         try:
             await attempt(self._find_direct_address(source, target))
         except AgentUnreachable as error:
-            if not ReasonCode.SOURCE_UNREACHABLE.matches(error.message, error.reason_code):
+            if not ReasonCode.SOURCE_UNREACHABLE.matches(error.reason_code):
                 raise
             await attempt("")
             logger.info("relaying the snapshots for node {node}: {}", error, node=target.node_id)

@@ -26,6 +26,7 @@ from cloudless.core.backups.volumes.catalog import find_storage_node, format_rep
 from cloudless.core.backups.volumes.commands import advise_original_image, get_command_workload
 from cloudless.core.backups.volumes.key_ring import KeyRing
 from cloudless.core.backups.volumes.presets import PRESETS
+from cloudless.core.backups.volumes.replay_failures import REPLAY_ERROR
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.storage_nodes import format_location
@@ -34,7 +35,6 @@ from cloudless.core.backups.wal.batches import index_uploads, list_batches, sele
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRecord, VolumeSnapshot
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
 from cloudless.core.tasks.registry_digests import inline_digest
@@ -169,8 +169,7 @@ class Repositories:
         expected_ms = min(until_ms or stream.uploaded_until_ms, stream.uploaded_until_ms)
         if not batches or batches[-1].stream.archived_until_ms < expected_ms:
             raise BackupError(
-                f"{ReasonCode.REPLAY_FAILED.marker}: the write-ahead log of volume {record.volume} is missing from "
-                f"target {record.target}",
+                f"{REPLAY_ERROR}: the write-ahead log of volume {record.volume} is missing from target {record.target}",
                 hint="select an earlier time, or restore a backup without its log with --id",
             )
         image, ids = self.grant_image(record.namespace, stream.image), [batch.snapshot.id for batch in batches]

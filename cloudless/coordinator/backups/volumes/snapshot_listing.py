@@ -58,6 +58,6 @@ async def require_target_data(view: View, repositories: Repositories, record: Ba
         command = f"delete {name} --id {record.id}"
         command = command if catalog.can_prune(view, target.name) else f"target delete {target.name} --force"
         raise TargetUnreachable(
-            f"{ReasonCode.TARGET_DATA_MISSING.marker} {target.name} are not at {target.url}",
+            f"the repositories of target {target.name} are not at {target.url}",
             hint=f"check that the server's disk is mounted; if the data is lost, run `cloudless backup {command}`",
         ).with_reason(ReasonCode.TARGET_DATA_MISSING)

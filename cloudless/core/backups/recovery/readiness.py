@@ -151,11 +151,11 @@ def _find_repository_fault(backup: Backup) -> str:
         return "its repository appears to be damaged"
     seen_at_ms = max(snapshot.captured_at_ms, snapshot.verified_at_ms)
     for operation in (repository.backup, repository.verification, repository.pruning):
-        is_missing = ReasonCode.TARGET_DATA_MISSING.matches(operation.error, operation.reason_code)
+        is_missing = ReasonCode.TARGET_DATA_MISSING.matches(operation.reason_code)
         if is_missing and operation.finished_at_ms >= seen_at_ms:
             return "its repository was not found in the target"
     archive = get_archive(repository)
-    if ReasonCode.TARGET_DATA_MISSING.matches(archive.upload_error, archive.upload_reason_code):
+    if ReasonCode.TARGET_DATA_MISSING.matches(archive.upload_reason_code):
         return "its archived log was not found in the target"
     return ""
 

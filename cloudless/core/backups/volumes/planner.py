@@ -113,7 +113,7 @@ def plan_record_removal(view: View, repository: BackupRepository) -> Change:
 
 def _has_volume_returned(view: View, repository: BackupRepository) -> bool:
     """The last backup failed because the directory was replaced, but an undo or a rollback has reactivated it."""
-    was_replaced = ReasonCode.VOLUME_REPLACED.matches(repository.backup.error, repository.backup.reason_code)
+    was_replaced = ReasonCode.VOLUME_REPLACED.matches(repository.backup.reason_code)
     return was_replaced and catalog.find_source_volume(view, repository) is not None
 
 

@@ -7,8 +7,10 @@ from typing import NamedTuple
 
 from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.model import BackupRepository, RestorePhase, VolumeRecord, VolumeRestore
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View, find_record, list_records
+
+REPLAY_ERROR = "cannot use the archived log"
+"""Restores and the attempts of a verification store no reason code, so these words are part of their stored format."""
 
 
 class ReplayFailure(NamedTuple):
@@ -20,8 +22,7 @@ class ReplayFailure(NamedTuple):
 
 
 def is_replay_error(message: str) -> bool:
-    """Restores and the attempts of a verification store no reason code, so the marker identifies the error."""
-    return ReasonCode.REPLAY_FAILED.matches(message, "")
+    return REPLAY_ERROR in message
 
 
 def list_replay_failures(view: View, repository: BackupRepository) -> list[ReplayFailure]:

@@ -268,7 +268,7 @@ def _remove_dead(case: _PlanInputs) -> list[MembershipDecision]:
         if blocker:
             subject = "the member" if voter.alive else "the member is down, but"
             code = ReasonCode.MEMBER_REMOVAL_BLOCKED
-            decisions.append(_wait(voter.label, f"{subject} {code.marker}: {blocker}", code))
+            decisions.append(_wait(voter.label, f"{subject} is not removed: {blocker}", code))
         elif blocker is not None:
             decisions.append(MembershipDecision(MembershipStep.REMOVE, voter.id, voter.label, reason))
     return decisions

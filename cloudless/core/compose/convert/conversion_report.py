@@ -145,7 +145,7 @@ class ConversionReport:
             result for result in service_results if _is_within(result.field, field)
         ]
         # An invalid mapping key is reported against the whole mapping.
-        key = ReasonCode.INVALID_KEY.find_subject(message, reason_code)
+        key = ReasonCode.INVALID_KEY.find_subject(reason_code)
         if full_field == "spec" and key:  # Only `x-cloudless` can add an unknown field.
             self.record_result(("services", service, "x-cloudless", key), ConversionOutcome.REFUSED, message)
             return

@@ -258,7 +258,7 @@ class _RepositoryAnalysis:
         repository = self.repository
         # The advice for a limit is part of the error, and a second command would compete with it.
         codes = (ReasonCode.BACKUP_LIMIT, ReasonCode.TARGET_DATA_MISSING)
-        has_command = any(code.matches(repository.backup.error, repository.backup.reason_code) for code in codes)
+        has_command = any(code.matches(repository.backup.reason_code) for code in codes)
         advice = "Follow the advice in the error." if has_command else f"Fix the reported error, and run {command}."
         if self.policy is None:
             return advice

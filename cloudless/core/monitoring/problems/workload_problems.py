@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import cached_property
 
 from cloudless.core.backups.volumes.restore_advice import suggest_restore
-from cloudless.core.legacy_messages import strip_start_marker
 from cloudless.core.model import ExecutorKind, TaskState, VolumeRecord, WorkloadMode
 from cloudless.core.model.node_condition import DISK_FAILED, RUNTIME_FAILURES
 from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR, IN_PROGRESS, ClusterProblem
@@ -57,6 +56,7 @@ from cloudless.core.volumes.names import build_volume_name
 from cloudless.core.volumes.restore_state import describe_restore_wait, find_restore
 from cloudless.core.volumes.standby_state import describe_pending_failover, suggest_failover
 from cloudless.core.volumes.volume_lookup import find_volume, is_handing_over
+from cloudless.core.volumes.write_conflicts import NOT_STARTED
 
 Blockers = Mapping[str, Sequence[ClusterProblem]]
 """The problems that prevent tasks from running, keyed by node ID."""
@@ -192,7 +192,7 @@ class WorkloadAnalysis:
             action = build_action("node list")
             fix = f"Run {action} to see the state and the free resources of the suitable nodes."
         elif reason := find_second_server(self._view, self._workload, self._inventory):
-            reason, fix = strip_start_marker(reason), "Scale down or delete the extra database server."
+            reason, fix = reason.removeprefix(NOT_STARTED), "Scale down or delete the extra database server."
             action = self._explain
         else:
             return None
@@ -204,9 +204,7 @@ class WorkloadAnalysis:
             task for slot in self._unready if not _is_started(slot) for task in (*_tasks_in(slot), *slot.ended[-1:])
         ]
         tasks = [
-            task
-            for task in tasks
-            if task.observed and ReasonCode.DIGEST_MISSING.matches(task.observed.message, task.observed.reason_code)
+            task for task in tasks if task.observed and ReasonCode.DIGEST_MISSING.matches(task.observed.reason_code)
         ]
         digest = self._record.spec.registry_digest
         if not (tasks := [task for task in tasks if digest and task.desired.spec.registry_digest == digest]):

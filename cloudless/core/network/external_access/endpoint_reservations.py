@@ -222,7 +222,7 @@ def _list_reserved(claim: Claim, reserved: dict[str, str]) -> Iterator[tuple[str
         number = int(claim.subject.partition("/")[0])
         alternative = f". Alternatively, an admin can run `{FREE_PORTS_COMMAND}`" if number in UNCOMMON_PORTS else ""
         yield (
-            f"port {claim.subject} {ReasonCode.PORT_RESERVED.marker} ({reserved[claim.subject]})",
+            f"port {claim.subject} is reserved by cloudless ({reserved[claim.subject]})",
             _RESERVED_PORT_HINT.format(10_000 + number % 10_000) + alternative,
         )
 

@@ -174,7 +174,7 @@ def _build_port_conflict(record: WorkloadRecord, port: NeededPort, node_id: str)
     return build_conflict(
         record,
         f"spec.ports[{index}].hostPort",
-        f"port {port.number}/tcp {ReasonCode.PORT_RESERVED.marker} ({port.purpose}); {placement_detail}",
+        f"port {port.number}/tcp is reserved by cloudless ({port.purpose}); {placement_detail}",
         f"set `hostPort` to another port, such as {10_000 + port.number % 10_000}, or {_PLACEMENT_HINT}",
         ReasonCode.PORT_RESERVED.with_subject(port.number, "tcp"),
     )

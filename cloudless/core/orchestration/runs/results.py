@@ -72,7 +72,7 @@ def _record_exit(run: Run, task: Task, observed: TaskObserved) -> Run:
 
 def _record_stop(run: Run, task: Task) -> Run:
     reason = task.desired.reason
-    is_requested = ReasonCode.STOPPED_BY_USER.matches(reason, task.desired.reason_code)
+    is_requested = ReasonCode.STOPPED_BY_USER.matches(task.desired.reason_code)
     return replace(run, state=RunState.STOPPED if is_requested else RunState.FAILED, message=reason)
 
 

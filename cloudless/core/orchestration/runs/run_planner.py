@@ -23,9 +23,9 @@ from cloudless.core.orchestration.task_transactions import DecisionStamp, stop_t
 from cloudless.core.orchestration.volumes.image_volumes import has_database
 from cloudless.core.orchestration.volumes.rollout_overlap import must_release_database
 from cloudless.core.plan import Change
-from cloudless.core.reason_codes import ReasonCode, to_stored_code
+from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
-from cloudless.core.state.cluster_view import View, Workload, feature_level_of
+from cloudless.core.state.cluster_view import View, Workload
 from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 MESSAGE_LENGTH_MAX = 400
@@ -192,11 +192,12 @@ class RunPlanner:
         schedule, blocking = self._record.spec.schedule, self._live
         policy = schedule.overlap if schedule else OverlapPolicy.ALLOW
         if policy is OverlapPolicy.REPLACE:
-            message = f"{ReasonCode.RUN_REPLACED.marker} {run.number}"
-            code = to_stored_code(ReasonCode.RUN_REPLACED, feature_level_of(self._view))
+            message = f"replaced by run {run.number}"
             for earlier in self._history.runs:
                 if earlier.state is RunState.RUNNING:
-                    replaced = replace(earlier, state=RunState.STOPPED, message=message, reason_code=code)
+                    replaced = replace(
+                        earlier, state=RunState.STOPPED, message=message, reason_code=ReasonCode.RUN_REPLACED
+                    )
                     self._history = update_run(self._history, replaced)
         if policy is OverlapPolicy.ALLOW and not self._is_exclusive and len(blocking) < CONCURRENT_RUNS_MAX:
             others = {other.task_id for other in self._history.runs if not other.step}

@@ -52,7 +52,7 @@ def find_first_unsuccessful(history: RunHistory) -> Run | None:
     for run in reversed(history.runs):
         if run.step or run.state is RunState.SKIPPED or (run.args and not run.active):
             continue
-        if not (run.active or run.failed or ReasonCode.RUN_REPLACED.matches(run.message, run.reason_code)):
+        if not (run.active or run.failed or ReasonCode.RUN_REPLACED.matches(run.reason_code)):
             break
         first = run
     return first

@@ -65,7 +65,7 @@ def list_stop_first_notices(view: View, record: WorkloadRecord) -> list[str]:
         return []
     tasks = (task.desired for task in tasks_of(view, record.namespace, record.name))
     stopped = (task for task in tasks if task.stopped_at_ms >= stored.record.started_at_ms)
-    return sorted({task.reason for task in stopped if ReasonCode.STOPS_FIRST.matches(task.reason, task.reason_code)})
+    return sorted({task.reason for task in stopped if ReasonCode.STOPS_FIRST.matches(task.reason_code)})
 
 
 def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> Iterator[str]:

@@ -34,7 +34,6 @@ from cloudless.core.orchestration.runs.status import find_last_result, find_pre_
 from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
 from cloudless.core.orchestration.start_order.required_snapshots import describe_snapshot_failure, requires_snapshot
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
-from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
 
@@ -96,7 +95,7 @@ def check_dependencies(
     return tuple(
         replace(
             unmet,
-            text=f"new tasks {ReasonCode.AWAITING_WORKLOAD.marker} {dependency.workload} "
+            text=f"new tasks are waiting until workload {dependency.workload} "
             f"{_CONDITION_PHRASES[dependency.condition]}: {unmet.text}",
             workload=dependency.workload,
         )

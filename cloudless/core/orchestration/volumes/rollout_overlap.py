@@ -28,7 +28,6 @@ def is_overlap_blocked(occupants: Sequence[Occupant]) -> bool:
         task.desired.overlapped_task_id in task_ids
         and task.observed is not None
         and task.state is TaskState.BACKOFF
-        and ReasonCode.WAITING_FOR_WRITER.find_subject(task.observed.message, task.observed.reason_code)
-        == task.desired.overlapped_task_id
+        and ReasonCode.WAITING_FOR_WRITER.find_subject(task.observed.reason_code) == task.desired.overlapped_task_id
         for task in (occupant.task for occupant in occupants if not occupant.outdated)
     )

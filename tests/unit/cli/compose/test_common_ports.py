@@ -40,7 +40,10 @@ class ReservedPorts:
     def _reject(self, request):
         problems = [
             FieldViolation(
-                f"spec.ports[{index}].publish", f"port {number}/tcp is reserved by cloudless (x)", f"shop/{name}"
+                f"spec.ports[{index}].publish",
+                f"port {number}/tcp is reserved by cloudless (x)",
+                f"shop/{name}",
+                f"port-reserved/{number}/tcp",
             )
             for name, spec in specs(request.manifest).items()
             for index, port in enumerate(spec.get("ports", ()))

@@ -140,7 +140,9 @@ def test_the_wait_ends_when_the_remaining_services_depend_on_a_failed_service(co
     waiting = ["new tasks are waiting until workload redis has started: no task has started"]
     answers = {
         "redis": workload_pb2.GetRolloutResponse(workload=redis, **failure),
-        "web": workload_pb2.GetRolloutResponse(workload=web, hindrances=waiting),
+        "web": workload_pb2.GetRolloutResponse(
+            workload=web, hindrances=waiting, reason_codes={waiting[0]: "awaiting-workload/redis"}
+        ),
     }
     hold(coordinator, redis, web)
     coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: answers[request.name])

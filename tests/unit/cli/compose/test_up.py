@@ -157,9 +157,8 @@ def test_a_cluster_without_docker_is_refused_before_the_build(coordinator):
 @pytest.mark.parametrize(("state", "code"), [("RUNNING", 0), ("COMPLETED", 0), ("FAILED", 10)])
 def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, monkeypatch, state, code):
     def task(name):
-        said = {
-            "message": f"exit code 0; volume v keeps its own, not pushed folder {to_hashed_name('dir-data')}: {name}"
-        }
+        warning = f"volume v keeps its own, not pushed folder {to_hashed_name('dir-data')}: {name}"
+        said = {"message": f"exit code 0; {warning}", "folder_warning": warning}
         return workload_pb2.Task(state=state, desired={"id": name}, observed=said)
 
     def start(*_):
@@ -190,7 +189,7 @@ def test_a_new_secret_version_is_reported_once(outdated, expected):
 @pytest.mark.parametrize(("arguments", "has_hint"), [((), True), (("-n", "shop"), False)])
 def test_a_forbidden_project_namespace_suggests_a_project_name(coordinator, compose, arguments, has_hint):
     denial = Denied("user ann is restricted to specific namespaces (blog) and cannot access namespace shop")
-    coordinator.answer(rpc_catalog.LIST_WORKLOADS, denial)
+    coordinator.answer(rpc_catalog.LIST_WORKLOADS, denial.with_reason("namespace-forbidden"))
     write({"web": {"image": "x"}})
     for command in ("up", "ps"):
         stderr = run(coordinator, "compose", *arguments, command).stderr

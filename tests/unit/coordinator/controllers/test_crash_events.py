@@ -16,7 +16,9 @@ from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading
 
 RUNNING = TaskObserved(task_id="t1", node_id="n1", sequence=1, state=TaskState.RUNNING, attempt=1, started_at_ms=1)
-EXITED = replace(RUNNING, state=TaskState.BACKOFF, retries=1, exit_code=1, message="exited with code 1")
+EXITED = replace(
+    RUNNING, state=TaskState.BACKOFF, retries=1, exit_code=1, message="exited with code 1", reason_code="exited"
+)
 OOM = "the task was killed because it ran out of memory (limit 64 MB)"
 UNHEALTHY = "the liveness probe failed: connection refused"
 
@@ -27,8 +29,11 @@ UNHEALTHY = "the liveness probe failed: connection refused"
         ({}, Crash(1, "exited with code 1")),
         ({"state": TaskState.FAILED, "retries": 0}, Crash(1, "exited with code 1")),
         ({"exit_code": -1, "signal": 11, "message": "ended by signal 11"}, Crash(1, "ended by signal 11")),
-        ({"exit_code": -1, "signal": 9, "message": OOM}, Crash(1, f"signal 9: {OOM}")),
-        ({"exit_code": 0, "probe_failures": 1, "message": UNHEALTHY}, Crash(1, f"exit code 0: {UNHEALTHY}")),
+        ({"exit_code": -1, "signal": 9, "message": OOM, "reason_code": "out-of-memory"}, Crash(1, f"signal 9: {OOM}")),
+        (
+            {"exit_code": 0, "probe_failures": 1, "message": UNHEALTHY, "reason_code": ""},
+            Crash(1, f"exit code 0: {UNHEALTHY}"),
+        ),
         ({"attempt": 3}, Crash(3, "exited with code 1", 3)),
         ({"state": TaskState.RUNNING, "attempt": 2, "message": ""}, Crash(1, "exited with code 1")),
         ({"exit_code": 0, "message": "exited with code 0; the task restarts in 1 s"}, None),

@@ -14,9 +14,9 @@ def block(project, workload, slot, holder):
     project.plan()
     project.obey()
     (task,) = [task for task in project.active() if (task.desired.workload, task.desired.slot) == (workload, slot)]
-    message = describe_block(holder, "PostgreSQL").message  # Like an older agent, which sends no code.
-    project.cluster.report(task.id, TaskState.BACKOFF, message=message)
-    return message
+    reason = describe_block(holder, "PostgreSQL")
+    project.cluster.report(task.id, TaskState.BACKOFF, message=reason.message, reason_code=reason.code)
+    return reason.message
 
 
 def explain(project, name):

@@ -139,8 +139,8 @@ def test_with_overlapping_volumes_the_replica_stops_only_if_the_agent_finds_a_da
     stage = deploy(volumes=(DATA,), rollout=Rollout(overlap_volumes=True))
     stage.update(command=V2)
     assert (stage.states[-1], stage.replicas) == ("RUNNING", ["v1"])
-    message = f"waiting for task {stage.run_task.desired.overlapped_task_id} to stop because it is using the data"
-    stage.cluster.report(stage.run_task.id, TaskState.BACKOFF, message=message)
+    code = f"waiting-for-writer/{stage.run_task.desired.overlapped_task_id}"
+    stage.cluster.report(stage.run_task.id, TaskState.BACKOFF, message="waiting for the data", reason_code=code)
     stage.advance()
     assert stage.replicas == []
     stage.finish()

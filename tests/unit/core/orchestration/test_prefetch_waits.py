@@ -157,7 +157,7 @@ def test_a_failed_prefetch_is_reported_if_the_replacement_waits_for_the_database
     old = update.only()
     (new,) = (task for task in update.begin().active() if task.id != old.id)
     message = f"waiting for task {old.id} to stop because it is using the PostgreSQL data in /data"
-    update.cluster.report(new.id, TaskState.BACKOFF, message=message)
+    update.cluster.report(new.id, TaskState.BACKOFF, message=message, reason_code=f"waiting-for-writer/{old.id}")
     update.plan()
     update.answer(failed=True, message=ERROR)
     assert (len(update.active()), update.explain().summary.prefetch_failures) == (2, 1)

@@ -47,7 +47,7 @@ def test_the_old_task_stops_first_if_the_agent_finds_a_database():
     project, old = start_update(claim("data"))
     (new,) = (task for task in project.active() if task.id != old.id)
     message = f"waiting for task {old.id} to stop because it is using the PostgreSQL data in /data"
-    project.cluster.report(new.id, TaskState.BACKOFF, message=message)
+    project.cluster.report(new.id, TaskState.BACKOFF, message=message, reason_code=f"waiting-for-writer/{old.id}")
     project.plan()
     assert project.task_ids() == {new.id}
 

@@ -89,4 +89,4 @@ def _describe_report(task: Task) -> tuple[str, str]:
     message = describe_exit(task)
     if has_failed_to_start(task):
         return FailureReason.START_FAILED, message
-    return classify_exit(message, task.observed.reason_code if task.observed else ""), message
+    return classify_exit(task.observed.reason_code if task.observed else ""), message

@@ -82,7 +82,7 @@ def is_exited_server(view: View, record: WorkloadRecord, task: Task) -> bool:
         return False
     is_exposed = service.routes or any(port.published for port in service.ports)
     was_healthy = task.desired.spec.readiness_probe is not None and observed.ready_since_ms > 0
-    if not (is_exposed or was_healthy or ReasonCode.STOPPED_EXTERNALLY.matches(observed.message, observed.reason_code)):
+    if not (is_exposed or was_healthy or ReasonCode.STOPPED_EXTERNALLY.matches(observed.reason_code)):
         return False
     others = (workload.record for ref, workload in view.workloads.items() if ref[0] == record.namespace)
     awaited = (entry for other in others for entry in other.spec.after if entry.workload == record.name)

@@ -14,7 +14,9 @@ from tests.unit.core.orchestration.volumes_fixtures import DataStage
 GOOD = (build_snapshot(100), build_snapshot(200))
 VERIFIED = (build_snapshot(200, verified_at_ms=400),)
 UNREPAIRED = {"needs_repair": True, "damaged_at_ms": 300}
-UNMOUNTED = {"backup": model.BackupOperation(finished_at_ms=300, error=ReasonCode.TARGET_DATA_MISSING.marker)}
+UNMOUNTED = {
+    "backup": model.BackupOperation(finished_at_ms=300, error="no data", reason_code=ReasonCode.TARGET_DATA_MISSING)
+}
 
 
 def build_status(**fields):

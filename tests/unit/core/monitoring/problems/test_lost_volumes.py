@@ -168,7 +168,8 @@ def test_a_writer_of_a_network_drive_on_a_removed_node_is_a_problem_immediately(
 
 def test_a_second_database_server_is_a_problem_immediately(shop):
     shop.add("second", start=False, volumes=(claim("db-data"),))
-    shop.report("second", TaskState.BACKOFF, message=describe_block(Holder("db-data", "db", 0), "PostgreSQL").message)
+    reason = describe_block(Holder("db-data", "db", 0), "PostgreSQL")
+    shop.report("second", TaskState.BACKOFF, message=reason.message, reason_code=reason.code)
     assert "a second server would corrupt it" in shop.problems()["workload-waiting/shop/second"].message
 
 
