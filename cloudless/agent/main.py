@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import os
 import sys
-import warnings
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING
 
 from cloudless.adapters.data_location.move import DataMover
+from cloudless.adapters.host.import_tuning import compact_imports, omit_charset_detection
 from cloudless.adapters.host.malloc_tuning import limit_arenas, trim_heap_periodically
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import report_fatal_error
@@ -30,17 +29,15 @@ def main(*, supervised: bool = False) -> int:
     # Otherwise gRPC's C core writes every lost connection directly to stderr, bypassing the agent's logger.
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
     limit_arenas(1)  # the agent's many threads are mostly idle
-    _omit_charset_detection()
+    omit_charset_detection()
     try:
         settings = read_agent_settings()
         start_observability("agent", settings)
         DataMover(settings.data_dir, settings.disk_reserve_mb).prepare_start()
-        gc.disable()  # Imports create little garbage, and a restart must fit within the volume fences.
-        # Imported late so that invalid settings are reported without waiting for gRPC to load.
-        from cloudless.agent.runtime import run_agent
+        with compact_imports():
+            # Imported late so that invalid settings are reported without waiting for gRPC to load.
+            from cloudless.agent.runtime import run_agent
 
-        gc.freeze()
-        gc.enable()
         asyncio.run(_run(run_agent(settings)))
     except StartupError as error:
         report_fatal_error(error, "cloudless agent")
@@ -55,12 +52,6 @@ def clear_host(settings: AgentSettings) -> CleanupResult:
     from cloudless.agent.host_cleanup import clean_up_host
 
     return asyncio.run(clean_up_host(settings))
-
-
-def _omit_charset_detection() -> None:
-    """Make `requests` assume UTF-8, which Docker and registries send. Its detection library takes more than 2 MB."""
-    sys.modules["charset_normalizer"] = None  # type: ignore[assignment]
-    warnings.filterwarnings("ignore", "Unable to find acceptable character detection dependency")
 
 
 async def _run(agent: Coroutine[None, None, None]) -> None:

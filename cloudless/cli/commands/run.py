@@ -6,7 +6,6 @@ shell all start them in the same way. The `install` commands are defined in the 
 
 from __future__ import annotations
 
-import gc
 import importlib
 import os
 from collections.abc import Callable
@@ -49,14 +48,15 @@ def _load_env_files(files: tuple[Path, ...], supervised: bool) -> None:
 
 
 def _run_server(module: str, supervised: bool) -> int:
+    from cloudless.adapters.host.import_tuning import compact_imports, omit_charset_detection
+
     release_terminal()
     restore_default_gc()
+    omit_charset_detection()
     # Import by name, because the CLI and the servers are independent sibling packages and the servers are slow to
     # import.
-    gc.disable()  # Imports create no garbage, and collecting would take a sixth of the import time.
-    program = importlib.import_module(module)
-    gc.freeze()
-    gc.enable()
+    with compact_imports():
+        program = importlib.import_module(module)
     code = program.main(supervised=supervised)
     return code if isinstance(code, int) else 0
 
