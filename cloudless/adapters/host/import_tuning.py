@@ -12,17 +12,23 @@ from types import FunctionType
 
 @contextmanager
 def compact_imports() -> Iterator[None]:
-    """Free the garbage and the function annotations that the imports in the block create, and freeze the rest.
+    """Free the garbage and the function annotations that the imports in the block create, and freeze the other objects.
 
-    The work is done at each garbage collection instead of once at the end, so that later imports reuse the freed
-    memory. The collector skips frozen objects, so it examines each object only once.
+    Python 3.14 and newer keep a second function, `__annotate__`, for each annotated function, and deleting
+    `__annotations__` frees it. Classes keep their annotations, which dataclasses and `rpc.codec` read.
+
+    This package's functions are handled after each garbage collection, so that the next imports reuse the memory. Those
+    of libraries are handled at the end, because a decorator such as `singledispatch` reads annotations during the import.
     """
-    gc.callbacks.append(_compact)
+    gc.callbacks.append(_on_collection)
     try:
         yield
-        gc.collect()
     finally:
-        gc.callbacks.remove(_compact)
+        gc.callbacks.remove(_on_collection)
+    gc.collect()
+    gc.unfreeze()
+    _delete_annotations(module_prefix="")
+    gc.freeze()
 
 
 def omit_charset_detection() -> None:
@@ -34,18 +40,13 @@ def omit_charset_detection() -> None:
     warnings.filterwarnings("ignore", "Unable to find acceptable character detection dependency")
 
 
-def _compact(phase: str, info: dict[str, int]) -> None:
+def _on_collection(phase: str, info: dict[str, int]) -> None:
     if phase == "stop":
-        _drop_function_annotations()
-        gc.freeze()
+        _delete_annotations(module_prefix="cloudless.")
+        gc.freeze()  # The next collection examines only the objects that are created from now on.
 
 
-def _drop_function_annotations() -> None:
-    """Drop the annotations of this package's functions, except frozen ones. Libraries may read their own annotations.
-
-    Python 3.14 and newer keep a second function, `__annotate__`, for each annotated function. Deleting
-    `__annotations__` releases it. Classes keep their annotations, which dataclasses and `rpc.codec` read.
-    """
-    for candidate in gc.get_objects():
-        if type(candidate) is FunctionType and str(candidate.__module__).startswith("cloudless."):
+def _delete_annotations(module_prefix: str) -> None:
+    for candidate in gc.get_objects():  # This list omits frozen objects.
+        if type(candidate) is FunctionType and str(candidate.__module__).startswith(module_prefix):
             del candidate.__annotations__
