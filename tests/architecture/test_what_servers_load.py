@@ -11,9 +11,11 @@ UNWANTED = {
     "coordinator": ["cloudless.agent"],
     "agent": [
         "cloudless.coordinator",
+        "cloudless.core.backups.volumes.catalog",
         "cloudless.core.manifest",
         "cloudless.core.orchestration",
         "cloudless.core.scheduling",
+        "cloudless.core.state",
         "aiohttp",
         "etcd3gw",
         "requests",

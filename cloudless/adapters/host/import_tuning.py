@@ -18,7 +18,7 @@ def compact_imports() -> Iterator[None]:
     `__annotations__` frees it. Classes keep their annotations, which dataclasses and `rpc.codec` read.
 
     This package's functions are handled after each garbage collection, so that the next imports reuse the memory. Those
-    of libraries are handled at the end, because a decorator such as `singledispatch` reads annotations during the import.
+    of libraries are handled at the end, because decorators such as `singledispatch` read annotations during an import.
     """
     gc.callbacks.append(_on_collection)
     try:

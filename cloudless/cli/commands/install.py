@@ -235,7 +235,7 @@ def _clean_up_host(settings: AgentSettings) -> None:
     from cloudless.adapters.caddy.process import kill_proxy
     from cloudless.agent.main import clear_host
     from cloudless.cli.install.host_network import remove_agent_rules, remove_name_server_and_networks
-    from cloudless.core.network.external_access.node_network_status import format_name_list
+    from cloudless.core.text.name_lists import format_name_list
 
     kill_proxy(settings.data_dir)
     leftovers = clear_host(settings)

@@ -15,7 +15,7 @@ from cloudless.agent.tasks import port_discovery
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.model import ContainerSettings, ExecutorKind, Probe, ProbeKind, TaskDesired, TaskSpec
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry
+from cloudless.core.network.map.task_entries import build_task_entry
 from cloudless.core.network.map.task_ports import add_discovered
 from cloudless.core.network.service_map import MappedService
 from tests.docker_engine import IMAGE

@@ -12,7 +12,7 @@ from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.model import ExecutorKind, Route, TaskState
 from cloudless.core.network.map.service_map_entries import NODES, SETTINGS, MapEntry, service_key
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry
+from cloudless.core.network.map.task_entries import build_task_entry
 from cloudless.core.network.service_map import MappedNode, MappedService, ServiceMap
 from cloudless.rpc.service_map_entries import encode_entry
 from cloudless.rpc.v1 import service_map_pb2 as pb

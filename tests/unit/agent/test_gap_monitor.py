@@ -12,7 +12,7 @@ from cloudless.agent.network.local_service_map import PendingUpdate
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.core.model import Desired, Route, TaskState, Volume
 from cloudless.core.network.map.service_map_entries import MapEntry, service_key
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry
+from cloudless.core.network.map.task_entries import build_task_entry
 from cloudless.core.network.service_map import MappedPort, MappedService
 from cloudless.rpc.service_map_entries import encode_entry
 from cloudless.rpc.v1.service_map_pb2 import MapUpdate

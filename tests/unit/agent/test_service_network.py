@@ -14,7 +14,7 @@ from cloudless.agent.network.service_map_disk_cache import MAP_FILE, MapFiles
 from cloudless.agent.network.service_network import ServiceNetwork
 from cloudless.core.model import TaskState
 from cloudless.core.network.map.service_map_entries import MapEntry, service_key
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry
+from cloudless.core.network.map.task_entries import build_task_entry
 from cloudless.core.network.service_map import MappedService
 from cloudless.errors import ExecutorUnavailable, PermanentError
 from cloudless.rpc.service_map_entries import encode_entry

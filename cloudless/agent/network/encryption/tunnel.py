@@ -14,7 +14,7 @@ from cloudless.agent.network.encryption.reconciler import TunnelReconciler
 from cloudless.core.model import Instance, NodeCondition, NodeNetwork, TaskDesired
 from cloudless.core.model.network.encryption import ENFORCING, OFF, ON, NetworkEncryption, NodeTunnel
 from cloudless.core.model.node_condition import TUNNEL_DOWN
-from cloudless.core.network.encryption.switching import describe_exposed_port
+from cloudless.core.network.encryption.tunnel_plan import describe_exposed_port
 from cloudless.core.network.encryption.tunnel_status import OFF_COMMAND, describe_cause
 from cloudless.core.network.service_map import ProxySecrets, ServiceMap
 from cloudless.errors import ExecutorUnavailable

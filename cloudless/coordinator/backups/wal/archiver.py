@@ -15,7 +15,7 @@ from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.base_backups import DAY_MS, list_streams
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.wal import retention, streams
-from cloudless.core.backups.wal.batches import adopt_batches
+from cloudless.core.backups.wal.adoption import adopt_batches
 from cloudless.core.backups.wal.damage import exclude_damaged
 from cloudless.core.backups.wal.periods import is_upload_awaited
 from cloudless.core.backups.wal.sources import find_server_task, is_streamed

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
-from cloudless.core.state.cluster_view import Node, View
 from cloudless.core.tasks.node_features import BE_REACHED
+
+if TYPE_CHECKING:
+    from cloudless.core.state.cluster_view import Node, View
 
 LOCATION_PREFIX = "node:"
 DIRECTORY_NAME = "backup-repositories"

@@ -8,13 +8,10 @@ incomplete segment. The tags are stored in targets: never rename one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from cloudless.core.backups.volumes.base_backups import list_streams
 from cloudless.core.backups.volumes.snapshot_list import CLOCK_SKEW_MAX_MS
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.wal.streams import STREAMS_MAX, update_archive
-from cloudless.core.model import BackupRepository
 from cloudless.core.model.storage.wal_archive import WalStream
 
 BATCH_DIRECTORY = "wal"
@@ -85,21 +82,6 @@ def select_batches(batches: Sequence[WalBatch], from_ms: int, until_ms: int = 0)
             if 0 < until_ms < batch.stream.archived_until_ms:
                 break
     return selected
-
-
-def adopt_batches(repository: BackupRepository, snapshots: Iterable[ResticSnapshot]) -> BackupRepository:
-    """Record the uploads and the streams that a restored cluster state does not list."""
-    streams = {stream.id: stream for stream in list_streams(repository)}
-    if not streams:
-        return repository
-    image = list_streams(repository)[-1].image
-    for stream_id, uploads in index_uploads(snapshots).items():
-        found = replace(uploads[-1].stream, image=image, end_reason="the stream was found in the target")
-        known = streams.get(stream_id, found)
-        if found.archived_until_ms > known.uploaded_until_ms:
-            streams[stream_id] = replace(known, archived_until_ms=max(known.archived_until_ms, found.archived_until_ms))
-    ordered = sorted(streams.values(), key=lambda stream: (not stream.end_reason, stream.started_at_ms))
-    return update_archive(repository, streams=tuple(ordered[-STREAMS_MAX:]))
 
 
 def _belongs_to(upload: WalBatch, stream: WalStream) -> bool:

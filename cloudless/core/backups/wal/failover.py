@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from cloudless.core.backups.volumes import catalog
 from cloudless.core.backups.volumes.placement import find_capture_group
 from cloudless.core.backups.wal.streams import find_open_stream, get_archive
@@ -13,13 +11,6 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.tasks.image_volume_paths import is_mounted
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
 from cloudless.core.volumes.standby_state import find_standby
-
-
-class ReplayResult(NamedTuple):
-    """`until_ms` is the time of the last replayed commit, or 0."""
-
-    until_ms: int = 0
-    error: str = ""
 
 
 def find_failover_stream(view: View, volume: VolumeRecord, node_id: str) -> WalStream | None:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, port_of
-from cloudless.core.model import Port, PortProtocol
+from cloudless.core.cluster.seeds.common_ports import port_of
+from cloudless.core.model import Port
 from cloudless.core.model.network.encryption import OFF, ON, TESTING, NetworkEncryption
-from cloudless.core.network.encryption.tunnel_plan import list_coordinator_ports
+from cloudless.core.network.encryption.tunnel_plan import describe_exposed_port, list_coordinator_ports
 from cloudless.core.network.encryption.tunnel_status import get_tunnel, join_reasons, list_failures, list_unconfirmed
-from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.core.network.settings import encryption_of
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.field_reader import quote
@@ -55,19 +54,6 @@ def plan_progress(view: View, members: Collection[str], enrol_port: int, *, is_o
     if failures or (pending and is_overdue):
         return replace(setting, state=OFF, error=join_reasons(failures or pending))
     return setting if pending else replace(setting, state=ON)
-
-
-def describe_exposed_port(ports: Iterable[Port], coordinator_ports: tuple[int, ...]) -> str:
-    """Explain why a task with these host ports would receive plain text, or return ""."""
-    for port in ports:
-        if port.host_port in TRANSFER_PORTS:
-            return f"host port {port.host_port} bypasses the encryption; restart the task with another port"
-        if port.protocol is PortProtocol.TCP and port.host_port in coordinator_ports:
-            return (
-                f"host port {port.host_port} bypasses the encryption, because coordinators use it; choose another "
-                f"port, or run `{FREE_PORTS_COMMAND}`"
-            )
-    return ""
 
 
 def _list_exposed_tasks(view: View, setting: NetworkEncryption) -> Iterator[str]:

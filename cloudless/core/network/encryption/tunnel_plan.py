@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip
-from cloudless.core.cluster.seeds.common_ports import UNCOMMON_API_PORT, UNCOMMON_PEER_PORT
+from cloudless.core.cluster.seeds.common_ports import FREE_PORTS_COMMAND, UNCOMMON_API_PORT, UNCOMMON_PEER_PORT
+from cloudless.core.model import Port, PortProtocol
 from cloudless.core.model.network.encryption import (
     ABSENT,
     ENFORCING,
@@ -18,6 +19,7 @@ from cloudless.core.model.network.encryption import (
     NodeTunnel,
 )
 from cloudless.core.network.kernel.host_network import is_loopback_address
+from cloudless.core.network.port_ranges import TRANSFER_PORTS
 from cloudless.core.network.service_map import MappedNode, ServiceMap
 
 KEY_PATTERN = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
@@ -109,3 +111,16 @@ def plan_tunnel(services: ServiceMap, own: MappedNode, stage: int) -> TunnelPlan
 
 def _select_valid(ports: Iterable[int]) -> tuple[int, ...]:
     return tuple(sorted({port for port in ports if 0 < port < PORT_MAX}))  # Routing rules reject the highest port.
+
+
+def describe_exposed_port(ports: Iterable[Port], coordinator_ports: tuple[int, ...]) -> str:
+    """Explain why a task with these host ports would receive plain text, or return ""."""
+    for port in ports:
+        if port.host_port in TRANSFER_PORTS:
+            return f"host port {port.host_port} bypasses the encryption; restart the task with another port"
+        if port.protocol is PortProtocol.TCP and port.host_port in coordinator_ports:
+            return (
+                f"host port {port.host_port} bypasses the encryption, because coordinators use it; choose another "
+                f"port, or run `{FREE_PORTS_COMMAND}`"
+            )
+    return ""

@@ -6,9 +6,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core.model import Port, WorkloadRecord, WorkloadSpec
-from cloudless.core.network.external_access.node_network_status import NetworkNode, format_name_list
+from cloudless.core.network.external_access.node_network_status import NetworkNode
 from cloudless.core.network.kernel.firewall import restrict_command
 from cloudless.core.network.kernel.host_network import LOCALHOST
+from cloudless.core.text.name_lists import format_name_list
 
 
 @dataclass(frozen=True, slots=True)

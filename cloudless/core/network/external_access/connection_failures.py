@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Set
 
 from cloudless.core.model import Port
-from cloudless.core.network.external_access.node_network_status import format_name_list
 from cloudless.core.tasks.environment import port_variable
+from cloudless.core.text.name_lists import format_name_list
 
 _EPHEMERAL_PORT_MIN = 32768
 

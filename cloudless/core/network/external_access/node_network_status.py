@@ -14,11 +14,11 @@ from cloudless.core.network.external_access.firewall_report import (
 )
 from cloudless.core.network.public_dns.node_addresses import list_public_addresses
 from cloudless.core.network.settings import is_proxy_node, network_of
+from cloudless.core.text.name_lists import LISTED_NAMES_MAX, format_name_list
 
 if TYPE_CHECKING:
     from cloudless.core.state.cluster_view import View
 
-LISTED_NAMES_MAX = 3
 _HIDDEN = "the details are hidden from users who are bound to namespaces; ask an administrator"
 
 
@@ -123,9 +123,3 @@ def list_firewall_hints(nodes: Iterable[NetworkNode]) -> Iterator[str]:
 def _describe_cluster_commands(network: NodeNetwork) -> str:
     commands = list_cluster_commands(network)
     return f"`{' && '.join(commands)}` ({describe_cluster_access(network)})" if commands else ""
-
-
-def format_name_list(names: Sequence[str]) -> str:
-    """Format a list of names for display, abbreviating a long list. The number of omitted names is appended."""
-    more = f" and {len(names) - LISTED_NAMES_MAX} more" if len(names) > LISTED_NAMES_MAX else ""
-    return ", ".join(names[:LISTED_NAMES_MAX]) + more

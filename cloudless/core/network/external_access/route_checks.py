@@ -10,7 +10,6 @@ from cloudless.core.network.certificates.status import CertificateStatus
 from cloudless.core.network.certificates.tls_hosts import CertificateSource
 from cloudless.core.network.external_access.node_network_status import (
     NetworkNode,
-    format_name_list,
     list_firewall_hints,
     summarize_faults,
 )
@@ -20,6 +19,7 @@ from cloudless.core.network.public_dns.zone_catalog import describe_failure, fin
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.durations import format_duration
 from cloudless.core.text.maintenance_targets import describe_target, format_off_command
+from cloudless.core.text.name_lists import format_name_list
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.urls import ANY_HOST
 

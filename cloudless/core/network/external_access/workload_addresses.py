@@ -7,11 +7,12 @@ from typing import NamedTuple
 
 from cloudless.core.cluster.seeds.addresses import join_address
 from cloudless.core.model import ExecutorKind, Port, PortProtocol, WorkloadRecord, WorkloadSpec
-from cloudless.core.network.external_access.node_network_status import LISTED_NAMES_MAX, NetworkNode
+from cloudless.core.network.external_access.node_network_status import NetworkNode
 from cloudless.core.network.external_access.routes import build_url, routes_of
 from cloudless.core.network.internal_dns.domains import full_name
 from cloudless.core.network.kernel.host_network import LOCALHOST
 from cloudless.core.tasks.discovered_ports import discovers_ports
+from cloudless.core.text.name_lists import LISTED_NAMES_MAX
 
 
 class Entry(NamedTuple):

@@ -5,11 +5,7 @@ from __future__ import annotations
 from cloudless.core.model import TaskState
 from cloudless.core.model.service import resolve_drain_timeout_s
 from cloudless.core.network.map.service_map_entries import TASKS, MapEntry
-from cloudless.core.network.map.service_map_entry_builder import (
-    build_stopping_entry,
-    build_task_entry,
-    build_unready_task_entry,
-)
+from cloudless.core.network.map.task_entries import build_stopping_entry, build_task_entry, build_unready_task_entry
 from cloudless.core.network.service_map import MappedService
 from cloudless.core.tasks.disconnect_timeout import is_fenced
 from cloudless.core.tasks.state_machine_types import LocalTask

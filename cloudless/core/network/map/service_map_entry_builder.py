@@ -6,14 +6,12 @@ Data reported by agents ends up in the kernel of every node, so invalid hosts an
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from cloudless.core import keys
-from cloudless.core.cluster.seeds.addresses import PORT_MAX, is_ip, parse_host
+from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.core.cluster.seeds.common_ports import port_of
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.keys import Kind
@@ -23,7 +21,6 @@ from cloudless.core.model import (
     RolloutStrategy,
     ServicePort,
     SwitchKind,
-    TaskDesired,
     TaskState,
     VolumeRecord,
     WorkloadMode,
@@ -37,7 +34,6 @@ from cloudless.core.network.encryption.tunnel_plan import to_mapped
 from cloudless.core.network.encryption.tunnel_status import get_tunnel
 from cloudless.core.network.maintenance.lookup import map_maintenance
 from cloudless.core.network.map.compose_defaults import find_project_name, resolve_names, resolve_traffic_before_ready
-from cloudless.core.network.map.planned_gaps import is_stateful_server
 from cloudless.core.network.map.service_map_entries import (
     COORDINATORS,
     NODES,
@@ -48,12 +44,18 @@ from cloudless.core.network.map.service_map_entries import (
     MapEntry,
     service_key,
 )
+from cloudless.core.network.map.task_entries import (
+    build_stopping_entry,
+    build_task_entry,
+    build_unready_task_entry,
+    find_host,
+)
 from cloudless.core.network.map.task_ports import list_earlier_route_ports
 from cloudless.core.network.service_addresses import find_address, name_server_of
 from cloudless.core.network.service_discovery.endpoints import is_serving
-from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, MappedTask, ServiceMap
+from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, ServiceMap
 from cloudless.core.network.settings import encryption_of, is_proxy_node, network_of
-from cloudless.core.tasks.discovered_ports import discovers_ports, list_discovered
+from cloudless.core.tasks.discovered_ports import discovers_ports
 from cloudless.core.volumes.standby_state import find_switch
 from cloudless.core.volumes.writers import list_mounting_tasks
 
@@ -121,39 +123,6 @@ def derive_entry(view: View, key: str, domain: str, coordinators: Mapping[str, s
     return _mark_if_unreadable(view, _derive_settings(view, domain), keys.NETWORK)
 
 
-def build_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) -> MapEntry:
-    """Return the map entry for a ready task, using the host and ports that its agent reported."""
-    if desired.run or not (host := find_host(host)):
-        return MapEntry(key=TASKS + desired.id)
-    known = (*desired.spec.ports, *(list_discovered(ports) if discovers_ports(desired.spec) else ()))
-    numbers = {port.name: ports[port.name] for port in known if 0 < ports.get(port.name, 0) <= PORT_MAX}
-    return MapEntry(
-        key=TASKS + desired.id,
-        task=MappedTask(id=desired.id, node_id=desired.node_id, host=host, ports=numbers),
-        service_key=service_key(desired.namespace, desired.workload),
-        workload_uid=desired.workload_uid,
-        generation=desired.task_generation,
-        declared_ports=desired.spec.ports,
-        replica=desired.slot + 1,
-        created_at_ms=desired.created_at_ms,
-    )
-
-
-def build_unready_task_entry(desired: TaskDesired, host: str, ports: Mapping[str, int]) -> MapEntry:
-    """Return the map entry for a running task that is not ready. Only a task with a readiness probe is listed."""
-    if desired.spec.readiness_probe is None:
-        return MapEntry(key=TASKS + desired.id)
-    entry = build_task_entry(desired, host, ports)
-    return replace(entry, task=None, unready_task=entry.task)
-
-
-def build_stopping_entry(desired: TaskDesired, host: str, ports: Mapping[str, int], *, is_planned: bool) -> MapEntry:
-    """Return the map entry for a task that was asked to stop or to restart, and may still have connections."""
-    entry = build_task_entry(desired, host, ports)
-    starts_gap = is_planned and entry.task is not None and is_stateful_server(desired, ports)
-    return replace(entry, key=STOPPING_TASKS + desired.id, task=None, stopping=entry.task, starts_gap=starts_gap)
-
-
 def map_ports(spec: WorkloadSpec) -> tuple[MappedPort, ...]:
     """Return the ports that a workload's service exposes, with the port numbers at which each port is reachable.
 
@@ -178,20 +147,6 @@ def map_ports(spec: WorkloadSpec) -> tuple[MappedPort, ...]:
         )
         for port in spec.ports
     )
-
-
-@functools.lru_cache(maxsize=16_384)  # all tasks on a node have the same host
-def find_host(text: str) -> str:
-    """Normalize a host name or IP address and remove any IPv6 brackets. Return "" if `text` is not a valid host."""
-    try:
-        host = text if is_ip(text) else parse_host(text)
-    except ValueError:
-        return ""
-    if not is_ip(host):
-        return host
-    address = ip_address(host)
-    # An IPv6 zone (`%eth0`) can be arbitrary text and is meaningless on another machine.
-    return "" if address.is_unspecified or address.is_multicast or "%" in host else str(address)
 
 
 def _mark_if_unreadable(view: View, entry: MapEntry, *stored_keys: str) -> MapEntry:

@@ -17,7 +17,8 @@ from cloudless.core.model import (
     TaskState,
 )
 from cloudless.core.network.map.local_task_endpoints import find_drain_s
-from cloudless.core.network.map.service_map_entry_builder import find_host, map_ports
+from cloudless.core.network.map.service_map_entry_builder import map_ports
+from cloudless.core.network.map.task_entries import find_host
 from cloudless.core.tasks.disconnect_timeout import find_limits
 from tests.harness.builders import TestCluster, build_map, build_spec, build_task_template, build_workload
 from tests.unit.service_records import HOST, PORTS, desired, local, observed

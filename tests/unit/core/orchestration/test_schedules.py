@@ -13,7 +13,7 @@ from cloudless.core.model import (
     StartAfter,
 )
 from cloudless.core.model.node import NODE_LABEL
-from cloudless.core.network.map.service_map_entry_builder import build_task_entry
+from cloudless.core.network.map.task_entries import build_task_entry
 from cloudless.core.orchestration import plan_workload
 from cloudless.core.orchestration.runs.history import HISTORY_MAX
 from cloudless.core.orchestration.task_reaper import plan_reap

@@ -29,7 +29,7 @@ from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.suspicious_backups import mark_unrequested
 from cloudless.core.backups.volumes.targets import TargetCredentials, has_same_address
 from cloudless.core.backups.volumes.transitions import drop_snapshots
-from cloudless.core.backups.wal.batches import adopt_batches
+from cloudless.core.backups.wal.adoption import adopt_batches
 from cloudless.core.backups.wal.streams import to_wal_repository
 from cloudless.core.model import BackupRepository, BackupTargetRecord, ClusterRecord, VolumeRecord
 from cloudless.core.monitoring.problems.catalog import join_names

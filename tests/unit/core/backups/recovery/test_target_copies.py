@@ -13,7 +13,8 @@ from cloudless.core.backups.recovery.target_moves import (
 )
 from cloudless.core.backups.volumes.catalog import find_repository, repository_key
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.wal.batches import adopt_batches, format_batch_tags
+from cloudless.core.backups.wal.adoption import adopt_batches
+from cloudless.core.backups.wal.batches import format_batch_tags
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.backups.wal.retention import is_pruning_due, select_unneeded
 from cloudless.core.backups.wal.streams import update_stream

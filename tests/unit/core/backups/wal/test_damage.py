@@ -7,7 +7,8 @@ import pytest
 from cloudless.core.backups.restores.point_in_time import select_point
 from cloudless.core.backups.volumes.catalog import repository_key
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
-from cloudless.core.backups.wal.batches import adopt_batches, format_batch_tags
+from cloudless.core.backups.wal.adoption import adopt_batches
+from cloudless.core.backups.wal.batches import format_batch_tags
 from cloudless.core.backups.wal.damage import exclude_damaged
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.backups.wal.retention import select_unneeded

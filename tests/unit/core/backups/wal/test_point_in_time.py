@@ -15,7 +15,7 @@ from cloudless.core.backups.volumes.retention import select_expired
 from cloudless.core.backups.volumes.schedule import compute_retry_ms
 from cloudless.core.backups.volumes.snapshot_tags import ResticSnapshot
 from cloudless.core.backups.volumes.transitions import Operation, drop_snapshots, update_status
-from cloudless.core.backups.wal import batches, retention, sources, streams
+from cloudless.core.backups.wal import adoption, batches, retention, sources, streams
 from cloudless.core.backups.wal.failover import find_failover_stream
 from cloudless.core.backups.wal.periods import list_periods
 from cloudless.core.model import BackupPolicy, ExecutorKind, NamespaceRecord
@@ -148,7 +148,7 @@ def test_only_the_last_complete_upload_of_each_needed_batch_is_used(stage):
 
 def test_a_recovery_finds_later_uploads_and_never_continues_a_stream(stage):
     repository = streams.detach_streams(store(stage, replace(FIRST, end_reason="", node_id="n1")))
-    found = batches.adopt_batches(repository, [upload("x", "A", 40_000, stream=FIRST), upload("y", "A", 80_000)])
+    found = adoption.adopt_batches(repository, [upload("x", "A", 40_000, stream=FIRST), upload("y", "A", 80_000)])
     assert [(stream.archived_until_ms, stream.node_id) for stream in found.wal.streams] == [(40_000, ""), (80_000, "")]
     assert streams.find_open_stream(found) is None
     stage.cluster.put(keys.CLUSTER, replace(stage.view.cluster, automation_paused=True))
