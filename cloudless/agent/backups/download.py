@@ -33,7 +33,7 @@ from cloudless.agent.backups.space_monitor import abort_if_disk_fills
 from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.state.volumes import VolumeStore
 from cloudless.core.backups.volumes.presets import PRESETS, is_dump
-from cloudless.core.backups.volumes.replay_failures import REPLAY_ERROR
+from cloudless.core.backups.volumes.replay_result import REPLAY_ERROR
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_FILE, SnapshotTags
 from cloudless.core.model import HeldVolume

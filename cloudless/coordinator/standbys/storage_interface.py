@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
 

@@ -10,8 +10,8 @@ from cloudless.coordinator.standbys.context import StandbyContext
 from cloudless.coordinator.standbys.retries import retry
 from cloudless.coordinator.standbys.storage_interface import Disk
 from cloudless.coordinator.state.job_runner import Job, describe_failure
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.backups.wal.failover import find_failover_stream
-from cloudless.core.backups.wal.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeRecord
 from cloudless.core.plan import Change
 from cloudless.core.standbys.failover_replays import needs_replay

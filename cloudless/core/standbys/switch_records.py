@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import keys
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.backups.wal.failover import find_failover_stream
-from cloudless.core.backups.wal.replay_result import ReplayResult
 from cloudless.core.model import (
     SwitchKind,
     SwitchPhase,

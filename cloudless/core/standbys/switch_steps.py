@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cloudless.core.backups.volumes.pool_requirements import needs_pool
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import SwitchKind, SwitchPhase
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.conversion import find_restart_obstacle

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from cloudless.agent.tasks.folder_downloads import _describe_kept
-from cloudless.core.backups.volumes.replay_failures import REPLAY_ERROR
+from cloudless.core.backups.volumes.replay_result import REPLAY_ERROR
 from cloudless.core.model import Volume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.volumes.write_conflicts import Holder, describe_block

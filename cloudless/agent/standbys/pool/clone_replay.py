@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.agent.state.pool_layout import CONTENT
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 
 TIMEOUT_S = 60.0
 _RESULT_FILE = "replay.json"

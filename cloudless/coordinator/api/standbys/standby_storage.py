@@ -20,7 +20,7 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.snapshot_calls import read_message
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.core.reason_codes import ReasonCode

@@ -26,7 +26,7 @@ from cloudless.core.backups.volumes.catalog import find_storage_node, format_rep
 from cloudless.core.backups.volumes.commands import advise_original_image, get_command_workload
 from cloudless.core.backups.volumes.key_ring import KeyRing
 from cloudless.core.backups.volumes.presets import PRESETS
-from cloudless.core.backups.volumes.replay_failures import REPLAY_ERROR
+from cloudless.core.backups.volumes.replay_result import REPLAY_ERROR
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.core.backups.volumes.snapshot_tags import DUMP_METHOD
 from cloudless.core.backups.volumes.storage_nodes import format_location

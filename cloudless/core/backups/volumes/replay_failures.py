@@ -6,11 +6,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from cloudless.core.backups.volumes.base_backups import list_streams
+from cloudless.core.backups.volumes.replay_result import REPLAY_ERROR
 from cloudless.core.model import BackupRepository, RestorePhase, VolumeRecord, VolumeRestore
 from cloudless.core.state.cluster_view import View, find_record, list_records
-
-REPLAY_ERROR = "cannot use the archived log"
-"""Restores and the attempts of a verification store no reason code, so these words are part of their stored format."""
 
 
 class ReplayFailure(NamedTuple):

@@ -17,7 +17,7 @@ from random import Random
 from typing import Any
 
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
 from cloudless.errors import AgentUnreachable, CloudlessError, Conflict, NoSpace, NotFound, TemporaryError, Unavailable

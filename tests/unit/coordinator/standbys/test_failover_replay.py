@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core.backups.volumes.catalog import plan_repository_update
-from cloudless.core.backups.wal.replay_result import ReplayResult
+from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.standbys.failover import plan_failover
 from cloudless.core.standbys.groups import list_group_tasks
