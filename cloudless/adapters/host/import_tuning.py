@@ -20,15 +20,26 @@ def compact_imports() -> Iterator[None]:
     This package's functions are handled after each garbage collection, so that the next imports reuse the memory. Those
     of libraries are handled at the end, because decorators such as `singledispatch` read annotations during an import.
     """
-    gc.callbacks.append(_on_collection)
+    library_functions: list[FunctionType] = []
+
+    def on_collection(phase: str, info: dict[str, int]) -> None:
+        if phase != "stop":
+            return
+        for function in _list_unfrozen_functions():
+            if str(function.__module__).startswith("cloudless."):
+                del function.__annotations__
+            else:
+                library_functions.append(function)
+        gc.freeze()  # The next collection examines only the objects that are created from now on.
+
+    gc.callbacks.append(on_collection)
     try:
         yield
+        gc.collect()
     finally:
-        gc.callbacks.remove(_on_collection)
-    gc.collect()
-    gc.unfreeze()
-    _delete_annotations(module_prefix="")
-    gc.freeze()
+        gc.callbacks.remove(on_collection)
+    for function in library_functions:
+        del function.__annotations__
 
 
 def omit_charset_detection() -> None:
@@ -40,13 +51,5 @@ def omit_charset_detection() -> None:
     warnings.filterwarnings("ignore", "Unable to find acceptable character detection dependency")
 
 
-def _on_collection(phase: str, info: dict[str, int]) -> None:
-    if phase == "stop":
-        _delete_annotations(module_prefix="cloudless.")
-        gc.freeze()  # The next collection examines only the objects that are created from now on.
-
-
-def _delete_annotations(module_prefix: str) -> None:
-    for candidate in gc.get_objects():  # This list omits frozen objects.
-        if type(candidate) is FunctionType and str(candidate.__module__).startswith(module_prefix):
-            del candidate.__annotations__
+def _list_unfrozen_functions() -> list[FunctionType]:
+    return [candidate for candidate in gc.get_objects() if type(candidate) is FunctionType]
