@@ -4,6 +4,5 @@ Manifest fields are not listed here, because their declarations have a `since` r
 level is the oldest supported one.
 """
 
-REASON_CODES = "0.12"
 SAFE_DEFAULTS = "0.15"
 """Records include the intent behind a choice that is unsafe by default, such as a port that is open to everyone."""

@@ -1,4 +1,4 @@
-"""The warnings and the feature gate that accompany a task's mounts."""
+"""The warnings and the flags that accompany a task's mounts."""
 
 from dataclasses import replace
 
@@ -18,7 +18,7 @@ def test_a_skipped_copy_does_not_hide_a_folder_warning(tmp_path):
 
 
 def test_the_assignment_enables_the_optional_keys_of_the_sync_state_for_a_0_14_agent():
-    stage = ContainerStage.deploy(level="0.14")
+    stage = ContainerStage.deploy()
     task = stage.only()
     spec = replace(task.desired.spec, volumes=(replace(DATA, folder="data"),))
     assignment = _to_assignment(stage.view, task._replace(desired=replace(task.desired, spec=spec)))

@@ -1,4 +1,4 @@
-"""`credential create` chooses the addresses for runners, and reports if the cluster is too old."""
+"""`credential create` chooses the addresses for runners."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ def create(coordinator, *arguments):
 
 def accept_requests(coordinator, *advertised):
     coordinator.answer(rpc_catalog.CREATE_CI_CREDENTIAL, CreateCiCredentialResponse(pins=["ab" * 32]))
+    coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response())
     statuses = [{"record": {"api_address": address}} for address in advertised]
     coordinator.answer(rpc_catalog.GET_STATUS, GetStatusResponse(coordinators=statuses))
 

@@ -5,6 +5,7 @@ import pytest
 from cloudless.client.operations.network import certificates
 from cloudless.client.operations.workloads import wait_causes
 from cloudless.client.transport import rpc_catalog as rpc
+from cloudless.core.protection.outcomes import build_outcome
 from tests.unit.cli.command_tree import COMMANDS, MANIFEST, start_coordinator
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.option_effects_fixtures import sent
@@ -73,6 +74,7 @@ def test_a_held_rollout_is_a_success_only_if_the_request_is_fulfilled(
     response = rollout_of(phase, reason="a user must continue", updated=1, ready=ready)
     response.wait.needs_user, response.wait.message = True, "a user must continue"
     response.wait.reason = phase.lower().replace("_", "-")
+    response.outcome.CopyFrom(build_outcome(response, "default/web", 2))
     coordinator.answer(rpc.GET_ROLLOUT, response)
     result = invoke(coordinator, line)
     assert (result.exit_code, "a user must continue" in result.stderr) == (code, True)

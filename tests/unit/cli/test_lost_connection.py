@@ -22,6 +22,8 @@ import concurrent.futures, os, grpc
 
 class Handler(grpc.GenericRpcHandler):
     def service(self, details):
+        if details.method.endswith("/GetStatus"):  # The client reads the feature level before its first change.
+            return None
         return grpc.unary_unary_rpc_method_handler(lambda request, context: os._exit(0))
 
 server = grpc.server(concurrent.futures.ThreadPoolExecutor(1), [Handler()])

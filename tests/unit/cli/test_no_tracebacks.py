@@ -17,6 +17,7 @@ from cloudless.errors import NotFound
 from cloudless.rpc.v1 import cluster_pb2, event_pb2, names_pb2, workload_pb2
 from tests.architecture.tree import ROOT
 from tests.unit.cli.command_tree import NOT_RUN, RUNNABLE, build_arguments, prepare_directory, start_coordinator
+from tests.unit.cli.compose.projects import asked
 from tests.waiting import DEADLINE_S
 
 ASCII = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0", "PYTHONIOENCODING": "ascii"}
@@ -120,7 +121,7 @@ def test_a_closed_pipe_does_not_change_the_exit_code(coordinator, start, closed_
 
 def test_a_closed_pipe_does_not_abort_a_series_of_changes(coordinator, start, closed_pipe):
     assert finish(start("workload delete a b c --no-wait", stdout=closed_pipe, stderr=closed_pipe))[0] == 0
-    assert [request.name for request in coordinator.requests] == ["a", "b", "c"]
+    assert [request.name for request in asked(coordinator, rpc_catalog.DELETE_WORKLOAD)] == ["a", "b", "c"]
 
 
 @pytest.mark.extended

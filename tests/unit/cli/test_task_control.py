@@ -64,15 +64,6 @@ def test_a_stopped_task_is_reported_with_its_replacement(coordinator):
     assert run(coordinator, "task", "stop", "web-a").exit_code == 5
 
 
-def test_the_replacement_is_reported_if_restarts_are_not_supported(coordinator):
-    in_turn(coordinator, task(), task("STOPPED", wanted=False))
-    coordinator.answer(rpc_catalog.RESTART_TASK, workload_pb2.RestartTaskResponse(attempt=1, replaced=True))
-    coordinator.answer(
-        rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=[task(id="web-new", node="agent-2")])
-    )
-    assert "the replacement is task web-new on node agent-2" in run(coordinator, "task", "restart", "web-a").stdout
-
-
 @pytest.mark.parametrize(("state", "ending"), [("STOPPED", "has stopped\n"), ("UNKNOWN", "counts as active\n")])
 def test_stopping_a_run_does_not_wait_for_a_replacement(coordinator, state, ending):
     stopped = task(state, wanted=False)

@@ -89,7 +89,8 @@ def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> Fold
     writes = {path for path, state in cluster.items() if _needs_write(local.get(path), state, path in needed)}
     removals = sorted(path for path in obsolete if parent_of(path) not in obsolete)
     writes -= untouched | edits
-    lost = (path for path in obsolete | writes if _get_content(local, path) not in (None, _get_content(cluster, path)))
+    changed = sorted(obsolete | writes)
+    lost = (path for path in changed if _get_content(local, path) not in (None, _get_content(cluster, path)))
     return FolderMerge(
         removals=tuple(removals),
         writes=frozenset(writes),

@@ -5,6 +5,9 @@ from __future__ import annotations
 from cloudless.core.compose.resolve.document_tree import Node
 from cloudless.core.compose.resolve.validators import ValidationContext, Validator, local_path
 
+SPELLINGS = {"error_page": "errorPage", "hold_timeout": "holdTimeout", "request_log": "requestLog"}
+"""A test derives these from the manifest's declarations, which `compose ps` would otherwise have to load."""
+
 
 def with_route_options(validator: Validator) -> Validator:
     """Make the paths of error pages absolute. A value that is not a path is the name of a config."""
@@ -20,13 +23,9 @@ def with_route_options(validator: Validator) -> Validator:
 
 
 def _normalize(options: Node, context: ValidationContext) -> Node:
-    # Commands such as `compose ps` import this module, and would start more slowly with the declarations.
-    from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS
-
-    for option in SERVICE_ROUTE_OPTIONS:
-        for key in option.spellings:
-            if key in options and option.name not in options:
-                options = options.put(option.name, options[key]).without(key)
+    for spelling, name in SPELLINGS.items():
+        if spelling in options and name not in options:
+            options = options.put(name, options[spelling]).without(spelling)
     page = options["errorPage"]
     if isinstance(page.value, str) and ("/" in page.value or page.value.lower().endswith((".html", ".htm"))):
         return options.put("errorPage", context.read(_read_page_path, page, "errorPage"))

@@ -72,14 +72,6 @@ def test_kill_stops_all_services_together_without_a_grace_period(compose, coordi
     assert list_writes(coordinator) == [("db-0", 0), ("web-0", 0), "ApplyWorkloadRequest", "ApplyWorkloadRequest"]
 
 
-@pytest.mark.parametrize(
-    "words", ["stop -t 1", "down -t 1", "kill", "kill -s HUP", "top", "exec -u root web id", "cp web:/a ."]
-)
-def test_an_older_coordinator_makes_the_command_fail_before_any_change(compose, coordinator, shop, words):
-    assert "runs a version before 0.7" in compose(*words.split(), code=2).stderr
-    assert list_writes(coordinator) == []
-
-
 def test_stop_without_a_timeout_needs_no_new_rpc(compose, coordinator, shop):
     compose("stop")
     assert list_writes(coordinator) == ["ApplyWorkloadRequest"] * 2

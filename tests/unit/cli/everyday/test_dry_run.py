@@ -9,7 +9,6 @@ from cloudless.cli.install.installer import Installer
 from cloudless.cli.local_admin import recovery
 from cloudless.cli.root_command import cli
 from cloudless.client.transport import rpc_catalog
-from cloudless.errors import FieldViolation, InvalidSpec
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -58,6 +57,7 @@ def test_the_preview_of_a_deletion_only_reads(coordinator, command, is_busy, exp
         (rpc_catalog.LIST_VOLUMES, {"volumes": [volume]}),
         (rpc_catalog.INSPECT_VOLUMES, {"volumes": [{"id": "v1", "node_id": "n1", "undoable": True}]}),
         (rpc_catalog.GET_WORKLOAD, {}),
+        (rpc_catalog.LIST_VOLUME_BACKUPS, {}),
     ):
         coordinator.answer(method, method.response(**fields))
     writes = (rpc_catalog.REMOVE_NODE, rpc_catalog.DELETE_VOLUME, rpc_catalog.DELETE_WORKLOAD)
@@ -69,10 +69,8 @@ def test_the_preview_of_a_deletion_only_reads(coordinator, command, is_busy, exp
     assert not any(asked(coordinator, method) for method in writes)
 
 
-def test_an_older_coordinator_receives_no_target_for_a_move(coordinator):
+def test_the_preview_of_a_move_does_not_set_its_target(coordinator):
     method, command = rpc_catalog.MOVE_VOLUME, ("volume", "move", "data", "--to", "n2", "--dry-run", "--wait")
     coordinator.answer(method, method.response(volumes=[{"name": "data", "node_id": "n1"}]))
     assert "would be moved from node n1 to node n2" in run(coordinator, *command).stdout
-    coordinator.answer(method, Mock(side_effect=InvalidSpec([FieldViolation("node_id", "is required")])))
-    assert "before 0.12 cannot preview" in run(coordinator, *command).stderr
     assert {request.node_id for request in asked(coordinator, method)} == {""}

@@ -22,6 +22,7 @@ from cloudless.errors import Conflict, Denied
 from cloudless.rpc.v1 import cluster_pb2, identity_pb2, node_pb2
 from tests.fake_systemd import FakeSystemd
 from tests.unit.agent.journal_fixtures import build_local
+from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
 from tests.unit.coordinator.identity.authorizer_fixtures import build
 
@@ -29,6 +30,8 @@ from tests.unit.coordinator.identity.authorizer_fixtures import build
 @pytest.fixture
 def coordinator():
     made = FakeCoordinator()
+    for method in (rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUME_BACKUPS):
+        made.answer(method, method.response())
     yield made
     made.stop()
 
@@ -66,7 +69,7 @@ def test_an_agent_goes_when_its_node_is_empty(systemd, coordinator, tmp_path):
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
     result = uninstall("agent", "uninstall")
     assert result.exit_code == 0, result.output
-    assert coordinator.requests[0].draining
+    assert asked(coordinator, rpc_catalog.UPDATE_NODE)[0].draining
     assert "disable cloudless-agent.service" in systemd.calls()
     assert not (systemd.units / "cloudless-agent.service").exists()
     assert (tmp_path / "etc" / "agent.env").exists()

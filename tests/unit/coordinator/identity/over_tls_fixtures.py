@@ -19,6 +19,7 @@ from cloudless.adapters.grpc.identity_client import call_identity_service
 from cloudless.adapters.pki.cluster_key_store import KeyMaterial, generate_key_material
 from cloudless.adapters.pki.coordinator_credentials import ensure_coordinator_credentials
 from cloudless.adapters.pki.identity_dir import IdentityDir
+from cloudless.client.transport.rpc_catalog import LIST_VOLUMES
 from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
 from cloudless.coordinator.api.identity.enrollment import EnrollmentHandlers
 from cloudless.coordinator.api.identity.handlers import IdentityAdmin
@@ -44,6 +45,10 @@ LIFETIME_S = 36_000
 METHODS = pb.DESCRIPTOR.services_by_name["IdentityService"].methods_by_name
 
 
+async def _list_no_volumes(request: bytes, context: Any) -> bytes:
+    return LIST_VOLUMES.response().SerializeToString()
+
+
 class Service(grpc.GenericRpcHandler):
     """IdentityService behind a guard."""
 
@@ -52,6 +57,8 @@ class Service(grpc.GenericRpcHandler):
         self._parts = parts
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
+        if details.method == LIST_VOLUMES.path:  # A grant checks the projects for clones.
+            return grpc.unary_unary_rpc_method_handler(_list_no_volumes)
         name = details.method.rpartition("/")[2]
         handle = next((getattr(part, name) for part in self._parts if hasattr(part, name)), None)
         if handle is None:

@@ -12,8 +12,10 @@ from cloudless.client.compose.project_resources import read_values
 from cloudless.core.compose.console_edits import build_compose_fragment
 from cloudless.core.compose.plan.conversion import convert, select_services
 from cloudless.core.compose.project import format_path
+from cloudless.core.compose.resolve.route_options import SPELLINGS
 from cloudless.core.keys import Kind
 from cloudless.core.manifest import parse_manifest
+from cloudless.core.manifest.declarations.network import SERVICE_ROUTE_OPTIONS
 from cloudless.core.model import PreviewRecord, RequestLogMode
 from cloudless.core.network.error_pages import PAGE_BYTES_MAX
 from cloudless.errors import InvalidSpec
@@ -179,3 +181,8 @@ def test_a_url_is_not_read_as_a_path(folder, options):
     settings = options.replace("URL", '"https://status.test/x.html"')
     with pytest.raises(InvalidSpec, match="must be a local file"):
         convert_web(folder, f"x-cloudless: {{{settings}}}")
+
+
+def test_the_resolver_has_every_spelling_of_the_declared_options():
+    declared = {spelling: option.name for option in SERVICE_ROUTE_OPTIONS for spelling in option.spellings[1:]}
+    assert declared == SPELLINGS

@@ -153,16 +153,6 @@ def test_an_agent_reports_lasting_faults_once_and_stays_schedulable():
     assert not shop.view.nodes["h1"].conditions
 
 
-def test_an_agent_ignores_coordinators_that_send_no_time():
-    clock = Clock()
-    check = AgentSelfCheck(clock, lambda: None, float, lambda: None)
-    for _ in range(30):
-        clock.now_s += 5
-        check.record_coordinator_time(0)
-    check.check()
-    assert not check.list_conditions()
-
-
 def test_an_unknown_severity_from_a_peer_counts_as_an_error(coordinators):
     exchange = coordinators[0].exchange
     exchange.handle_heartbeat(peer_pb2.PeerBeat(coordinator_id="c9", problems=[{}, {"id": "new", "severity": "high"}]))
