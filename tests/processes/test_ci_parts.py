@@ -50,10 +50,10 @@ def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenar
 
     unprivileged, privileged, oldest = collect("as_nobody"), collect("scripts/test"), collect("on_oldest_python")
     assert unprivileged.keys() | privileged.keys() == collect_with_pytest("not slow and not fault")
-    assert {*unprivileged.values(), *privileged.values()} == {1}
+    repeated = {test for tests in (unprivileged, privileged) for test, count in tests.items() if count > 1}
+    assert repeated == {test for test in privileged if "test_agent_memory.py" in test}  # The stage `memory` has it too.
     assert unprivileged.keys() & privileged.keys(), "the tests with the marker any_user run as both users"
-    memory = {test for test in privileged if "test_agent_memory.py" in test}
-    assert oldest.keys() == memory | {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
+    assert oldest.keys() == {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
 
 
 def test_the_parts_contain_every_other_stage_of_the_full_run():

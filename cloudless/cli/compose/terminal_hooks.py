@@ -23,6 +23,7 @@ class TerminalHooks(Hooks):
     """Hooks that prompt the user and handle signals."""
 
     build_output_fd = 2
+    offers_takeover = True
 
     def confirm(self, client: Client, confirmation: Confirmation) -> None:
         prompts.confirm(client, confirmation)

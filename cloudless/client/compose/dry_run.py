@@ -52,7 +52,8 @@ def dry_run_deployment(
             invocation.client, prepared.conversion, strip_missing_references(conversion, inventory) | placeholders
         )
     planned = [workload for workload in planned if workload.name not in placeholders]
-    announce_takeover(invocation.client, prepared)
+    if invocation.hooks.offers_takeover:
+        announce_takeover(invocation.client, prepared)
     _report_notes(prepared)
     planned_actions = {workload.name: workload.action for workload in planned}
     actions = {

@@ -37,6 +37,8 @@ class Hooks:
 
     build_output_fd: int | None = None
     """The file descriptor for the output of `docker build`. If it is None, each line becomes a progress event."""
+    offers_takeover = False
+    """Whether `choose_takeover` is called. Otherwise, starting without the local Docker's data is a risk."""
 
     def confirm(self, client: Client, confirmation: Confirmation) -> None:
         """Return if the step may proceed, and raise an exception otherwise."""
@@ -52,12 +54,9 @@ class Hooks:
         """Offer to move the coordinators off the `ports` that the project publishes. Return whether they have moved."""
         return False
 
-    def choose_takeover(self, undecided: UserError) -> bool | None:
-        """Return whether to copy a project's data from the local Docker, or raise `undecided`.
-
-        None means that the caller does not offer a takeover, so that starting without the data is a risk.
-        """
-        return None
+    def choose_takeover(self, undecided: UserError) -> bool:
+        """Return whether to copy a project's data from the local Docker, or raise `undecided`."""
+        raise undecided
 
     def choose_local_data(self, undecided: Conflict) -> bool:
         """Return whether a handed-back project continues with the data of Docker Compose, or raise `undecided`."""

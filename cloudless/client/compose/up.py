@@ -2,7 +2,7 @@
 
 ::
 
-    review    validate, and request the confirmations; nothing changes
+    review    validate, and request the confirmations; the project does not change
     upload    build, and push the images and read-only folders; the running services are not affected
     apply     remove orphans, take over from Docker, push the writable folders, and create the release
     wait      follow the services until they are running, or until the release has been rolled back
@@ -127,7 +127,10 @@ def deploy_project(invocation: Invocation, prepared: PreparedProject, options: U
 
 
 def _review(invocation: Invocation, prepared: PreparedProject, options: UpOptions) -> _Review:
-    """Run the checks and ask the questions. `core.compose.safeguards.table` orders the requirements and the risks."""
+    """Run the checks and ask the questions. `core.compose.safeguards.table` orders the requirements and the risks.
+
+    If the project publishes a port of the coordinators, `check_deployment` offers to move them to another one.
+    """
     client = invocation.client
     report_conversion_notes(prepared.conversion, is_handed_back=was_handed_back(prepared.cluster))
     prepared = restore_hostnames(client, prepared)

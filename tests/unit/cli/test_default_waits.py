@@ -5,7 +5,7 @@ import pytest
 from cloudless.client.operations.network import certificates
 from cloudless.client.operations.workloads import wait_causes
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.core.protection.outcomes import build_outcome
+from cloudless.rpc.rollout_outcome import build_outcome
 from tests.unit.cli.command_tree import COMMANDS, MANIFEST, start_coordinator
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.option_effects_fixtures import sent

@@ -227,7 +227,7 @@ def test_output_is_utf8_under_an_ascii_locale(start, locale):
 @pytest.mark.extended
 def test_arguments_and_paths_are_utf8_under_an_ascii_locale(coordinator, start, tmp_path):
     assert finish(start("node label n1 owner=Zoë", ASCII))[0] == 0
-    assert coordinator.requests[0].set_labels == {"owner": "Zoë"}
+    assert asked(coordinator, rpc_catalog.UPDATE_NODE)[0].set_labels == {"owner": "Zoë"}
     (tmp_path / "zoë.env").write_text("CITY=Köln\n", encoding="utf-8")
     (tmp_path / "compose.yaml").write_text("name: shop\nservices: {web: {image: nginx, env_file: zoë.env}}", "utf-8")
     assert "CITY: Köln" in finish(start("compose convert", ASCII))[1]

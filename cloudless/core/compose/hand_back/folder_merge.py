@@ -9,7 +9,7 @@ changed. A Git repository is likewise taken from one side as a whole.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from posixpath import basename
 
 from cloudless.core.volumes.database_detection import SERVER_MARKERS
@@ -76,6 +76,7 @@ def describe_link(target: str) -> str:
 
 
 def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> FolderMerge:
+    history = _add_synced_files(history, cluster)
     repositories = {path for path in local if basename(path) == _REPOSITORY}
     own = {path for path in repositories if history.project and parent_of(path) in list_ancestors(history.project)}
     changed = repositories & _list_changed_in_cluster(local, cluster, history)
@@ -89,8 +90,8 @@ def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> Fold
     writes = {path for path, state in cluster.items() if _needs_write(local.get(path), state, path in needed)}
     removals = sorted(path for path in obsolete if parent_of(path) not in obsolete)
     writes -= untouched | edits
-    changed = sorted(obsolete | writes)
-    lost = (path for path in changed if _get_content(local, path) not in (None, _get_content(cluster, path)))
+    affected = sorted(obsolete | writes)
+    lost = (path for path in affected if _get_content(local, path) not in (None, _get_content(cluster, path)))
     return FolderMerge(
         removals=tuple(removals),
         writes=frozenset(writes),
@@ -98,6 +99,12 @@ def plan_merge(local: Listing, cluster: Listing, history: FolderHistory) -> Fold
         skipped=tuple(sorted(own & changed)),
         overwritten=tuple(sorted(path for path in lost if _may_be_edited(path, local[path], history))),
     )
+
+
+def _add_synced_files(history: FolderHistory, cluster: Listing) -> FolderHistory:
+    """An unfinished sync has written some of the pending files, which must not count as a service's changes."""
+    synced = {path: content for path, content in history.pending.items() if _get_content(cluster, path) == content}
+    return replace(history, pushed={**history.pushed, **synced})
 
 
 def _may_be_edited(path: str, state: FileState, history: FolderHistory) -> bool:

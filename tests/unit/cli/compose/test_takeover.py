@@ -161,6 +161,21 @@ def test_no_container_starts_again_on_the_files_of_a_service_that_may_run(coordi
     assert [one for one in orders() if one.startswith("start")] == ["start old-web"]
 
 
+@pytest.mark.parametrize("is_deletable", [True, False])
+def test_an_interrupted_rollback_leaves_no_copy_unnoticed(coordinator, orders, monkeypatch, is_deletable):
+    def import_volume(*_):
+        hold(coordinator, volumes=["a"])
+        coordinator.answer(rpc_catalog.LIST_WORKLOADS, NoSpace("no answer"))
+        if not is_deletable:
+            coordinator.answer(rpc_catalog.DELETE_VOLUME, NoSpace("no answer"))
+        fill_disk()
+
+    monkeypatch.setattr(takeover, "import_volume", import_volume)
+    stderr = run(coordinator, *UP, "--take-over").stderr
+    assert [request.name for request in asked(coordinator, rpc_catalog.DELETE_VOLUME)] == ["a"]
+    assert ("`cloudless volume delete -n shop a b`" in stderr) is not is_deletable
+
+
 def test_a_folder_that_only_docker_may_read_is_taken_over_and_then_left_alone(coordinator, orders, folder, monkeypatch):
     def import_volume(client, namespace, claim, archive, node_id, say):
         hold(coordinator, volumes=[claim])
@@ -286,6 +301,7 @@ def test_the_library_does_not_leave_data_in_the_local_docker_behind_without_a_co
         assert "--take-over" in raised.value.message
         assert not has_written(coordinator)
         connection.compose.up(accept=["empty-volume"])
+        assert not any("to take over" in event.message for event in events)
         assert any("shop_a, shop_b (accepted)" in event.message for event in events)
         connection.compose.up()
     assert (cluster.volume_names(), orders()) == (["a", "b"], [])

@@ -115,3 +115,14 @@ def test_the_record_is_read_back_and_a_damaged_one_still_stops_a_deployment():
     assert decode_hand_back("shop", encode_hand_back(record)) == record
     with pytest.raises(Conflict, match="not a valid record"):
         decode_hand_back("shop", b"{}")
+
+
+def test_the_files_of_an_unfinished_sync_are_not_a_services_changes():
+    def list_files(**contents):
+        files = {f"src/{name}": FileState(content, modified_at_ms=9) for name, content in contents.items()}
+        return {"src": FileState(DIRECTORY), **files}
+
+    applied, pending = {"src/a": "1", "src/b": "1", "src/c": "1"}, {"src/a": "2", "src/b": "2", "src/c": "1"}
+    history = FolderHistory(pushed=applied, pushed_at_ms=5, pending=pending)
+    merge = plan_merge(list_files(a="3", b="2", c="3"), list_files(a="2", b="1", c="1"), history)
+    assert (merge.edits, merge.overwritten) == (("src/a", "src/b", "src/c"), ())

@@ -54,11 +54,11 @@ def decide_takeover(invocation: Invocation, prepared: PreparedProject, take_over
     plan = plan_takeover(prepared.cluster, prepared.full_conversion, local)
     if take_over is False:
         return plan
-    _report_plan(prepared.project.name, plan)
-    is_accepted = take_over or invocation.hooks.choose_takeover(_build_undecided_error(prepared.project.name))
-    if is_accepted is None:
+    if not invocation.hooks.offers_takeover:
         _confirm_without_local_data(invocation, prepared, local)
-    if not is_accepted:
+        return plan
+    _report_plan(prepared.project.name, plan)
+    if not (take_over or invocation.hooks.choose_takeover(_build_undecided_error(prepared.project.name))):
         return plan
     _require_no_earlier_copy(prepared.cluster, prepared.full_conversion, plan)
     _confirm_uncopyable_volumes(invocation, plan)

@@ -136,6 +136,7 @@ class Takeover:
 
     def _roll_back(self, stopped: list[Container]) -> None:
         """Nothing is reported until the rollback is complete, because the terminal may be closed."""
+        created: list[Workload] = []
         try:
             self._import.require_unchanged()  # Otherwise, the services belong to another command.
             created = self._list_created_workloads()
@@ -147,6 +148,10 @@ class Takeover:
             wait_until_removed(self._client, created, ROLLBACK_TIMEOUT_S)
         except (CloudlessError, OSError) as error:
             problems = self._restart_beside_services(stopped, error)
+            if self._import.replaces_volumes:
+                problems.append("the cluster's volumes were not rolled back; the next `up` asks which data to use")
+            else:  # The cluster refuses to delete a copy that a service still uses.
+                problems += self._roll_back_volumes(created)
         else:
             problems = [*_restart_containers(stopped), *self._roll_back_volumes(created)]
         _report_rollback(stopped, problems)
@@ -163,7 +168,6 @@ class Takeover:
                 for container in sharing
             ),
             *_restart_containers([container for container in stopped if container not in sharing]),
-            self._import.unfinished_rollback,
         ]
 
     def _roll_back_volumes(self, created: list[Workload]) -> list[str]:
@@ -177,10 +181,11 @@ class Takeover:
                 if is_own and name not in self._old_volumes:
                     discard_import(self._client, volume)
         except CloudlessError as error:
-            return [
-                f"the rollback may not have deleted all copied volumes ({error}); run `cloudless volume list -n "
-                f"{self._namespace}` to list the remaining volumes"
-            ]
+            imported = " ".join(sorted(self._plan.map_sources().keys() - self._old_volumes.keys()))
+            delete = (
+                f"; before the next `up`, delete them with `cloudless volume delete -n {self._namespace} {imported}`"
+            )
+            return [f"outdated copies of the volumes may remain in the cluster ({error}){delete if imported else ''}"]
         return []
 
     def _list_created_workloads(self) -> list[Workload]:

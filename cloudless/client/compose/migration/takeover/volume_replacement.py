@@ -24,7 +24,7 @@ from cloudless.errors import CloudlessError
 class FirstImport:
     """The steps around the import of a takeover. Without a hand-back, they have nothing to record or replace."""
 
-    unfinished_rollback = "the copied volumes were not removed; run `cloudless volume list` to list them"
+    replaces_volumes = False
 
     def keep_cluster_data(self) -> None:
         """Allow the services to start with the cluster's volumes. An incomplete import is not used."""
@@ -48,7 +48,7 @@ class FirstImport:
 class VolumeReplacement(FirstImport):
     """Each method stores the record before it changes a volume, which stops any concurrent command."""
 
-    unfinished_rollback = "the cluster's volumes were not rolled back; the next `up` asks which data to use"
+    replaces_volumes = True
 
     def __init__(self, client: Client, namespace: str, record: HandBackRecord) -> None:
         self._client = client
