@@ -1,4 +1,4 @@
-"""Find the authentication service of a route, and read the private routes of a service map."""
+"""Find the authentication service of a route, and keep private routes closed on agents that cannot enforce them."""
 
 from __future__ import annotations
 
@@ -21,11 +21,19 @@ class AuthAddress(NamedTuple):
     port: int
 
 
-def unlock(route: Route) -> Route:
-    """Remove the placeholder header and secret that private routes have in the service maps of releases 0.12 to 0.14.
+def lock_for_old_agents(route: Route) -> Route:
+    """Return a route as it appears in the service map, which all nodes share.
 
-    An agent can load such a map from its disk. The proxy would reject the route because of the placeholders.
+    An agent that is too old may ignore the restrictions. However, it responds with 503 if a header name is invalid, and
+    it matches all spellings of a path that has basic auth.
     """
+    if not route.allow_from and route.forward_auth is None:
+        return route
+    return replace(route, request_headers={**route.request_headers, _LOCK: ""}, basic_auth=route.basic_auth or _LOCK)
+
+
+def unlock(route: Route) -> Route:
+    """Remove the placeholders that `lock_for_old_agents` has added."""
     if _LOCK not in route.request_headers:
         return route
     headers = {name: value for name, value in route.request_headers.items() if name != _LOCK}

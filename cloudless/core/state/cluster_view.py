@@ -36,7 +36,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.model.node import REBOOT_LABEL
-from cloudless.core.model.node_condition import POOL_BROKEN, RUNTIME_FAILURES, TUNNEL_DOWN
+from cloudless.core.model.node_condition import AGENT_TOO_OLD, POOL_BROKEN, RUNTIME_FAILURES, TUNNEL_DOWN
 from cloudless.core.plan import Precondition
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.store_events import R, StoredEntry
@@ -83,6 +83,11 @@ class Node:
     def is_isolated(self) -> bool:
         """Whether the node is online, but its tasks cannot reach other nodes."""
         return any(condition.kind == TUNNEL_DOWN for condition in self.conditions)
+
+    @property
+    def has_old_agent(self) -> bool:
+        """Whether the agent may ignore fields of a request, even if the node has become unreachable since."""
+        return self.info is not None and any(condition.kind == AGENT_TOO_OLD for condition in self.info.conditions)
 
     @property
     def schedulable(self) -> bool:

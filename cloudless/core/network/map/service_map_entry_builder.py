@@ -51,6 +51,7 @@ from cloudless.core.network.map.task_entries import (
     find_host,
 )
 from cloudless.core.network.map.task_ports import list_earlier_route_ports
+from cloudless.core.network.private_routes import lock_for_old_agents
 from cloudless.core.network.service_addresses import find_address, name_server_of
 from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.network.service_map import MappedNode, MappedPort, MappedService, ServiceMap
@@ -198,7 +199,7 @@ def derive_service(view: View, namespace: str, name: str) -> MapEntry:
             address=find_address(view, namespace, name),
             aliases=record.spec.service.aliases,
             ports=map_ports(record.spec),
-            routes=record.spec.service.routes,
+            routes=tuple(map(lock_for_old_agents, record.spec.service.routes)),
             open_ports=record.has_open_ports,
             discovers_ports=discovers_ports(record.spec),
             networks=record.spec.service.networks,

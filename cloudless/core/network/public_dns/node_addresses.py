@@ -74,6 +74,7 @@ def list_healthy(view: View) -> list[Node]:
     serving = [node for node in staying if is_serving(view, node)]
     serving = [node for node in serving if not node.is_isolated] or serving
     serving = [node for node in serving if not any(c.kind == DISK_FAILED for c in node.conditions)] or serving
+    serving = [node for node in serving if not node.has_old_agent] or serving
     return list(filter(_uses_standard_ports, serving)) or serving
 
 

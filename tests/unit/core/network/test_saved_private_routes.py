@@ -1,4 +1,4 @@
-"""The proxy serves the private routes of a service map that has the placeholders of releases 0.12 to 0.14."""
+"""The proxy serves the private routes of a service map that has the placeholders for old agents."""
 
 from dataclasses import replace
 
