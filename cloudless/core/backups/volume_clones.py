@@ -98,6 +98,8 @@ def _check_standbys(view: View, order: CloneOrder, standbys: Sequence[VolumeStan
     node = view.nodes[standbys[0].node_id]
     if not node.schedulable:
         return f"its standby's node {node.id} is cordoned or drained"
+    if node.has_old_agent:
+        return f"its standby's node {node.id} needs an upgrade of its agent"
     if any(is_claim(standby.name) != is_claim(order.names[standby.name]) for standby in standbys):
         return "its standby requires both names to be claims, or both to be of the form WORKLOAD.VOLUME.SLOT"
     return ""

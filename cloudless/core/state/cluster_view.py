@@ -326,6 +326,15 @@ def find_runtime_failure(view: View, task: Task) -> NodeCondition | None:
     return node.runtime_failure if node is not None else None
 
 
+def require_supported_agent(view: View, node_id: str, action: str) -> None:
+    """Raise Conflict if the agent of a node is too old for an action, such as "export volumes"."""
+    if node_id in view.nodes and view.nodes[node_id].has_old_agent:
+        raise Conflict(
+            f"the agent on node {node_id} is too old to {action}",
+            hint=f"upgrade the agent with `cloudless upgrade {node_id}`",
+        )
+
+
 def feature_level_of(view: View) -> str:
     """Return the cluster's feature level, or "" if the cluster record does not exist yet."""
     return view.cluster.feature_level if view.cluster else ""

@@ -154,6 +154,8 @@ def _check_node(node: Node | None) -> str:
         return "is offline"
     if not node.schedulable:
         return "is being drained" if node.spec.draining else "is cordoned"
+    if node.has_old_agent:
+        return "needs an upgrade of its agent"
     if MOVE_VOLUMES not in node.info.capabilities:
         return f"cannot import volumes: {node.info.unable.get(MOVE_VOLUMES, 'the agent has not reported this feature')}"
     return ""

@@ -186,6 +186,8 @@ def _check_node(view: View, node_id: str, agent_id: str, *, is_target: bool) -> 
     if MOVE_VOLUMES not in node.info.capabilities:
         reason = node.info.unable.get(MOVE_VOLUMES, "the agent has not reported this feature")
         return f"node {node_id} cannot {FEATURE_DESCRIPTIONS[MOVE_VOLUMES]}: {reason}"
+    if is_target and node.has_old_agent:
+        return f"node {node_id} needs an upgrade of its agent"
     if is_target and not node.schedulable:
         return f"node {node_id} is {'being drained' if node.spec.draining else 'cordoned'}"
     return ""

@@ -32,6 +32,8 @@ def explain_permanent_deletion(view: View, node_id: str) -> str:
     node = view.nodes.get(node_id)
     if node is None or node.info is None:
         return f"node {node_id} has been removed"
+    if node.has_old_agent:
+        return f"the agent on node {node_id} is too old, and may not keep deleted data"
     return f"node {node_id} is too low on disk space to keep deleted data" if RETAIN_VOLUMES in node.info.unable else ""
 
 

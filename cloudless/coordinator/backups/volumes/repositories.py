@@ -37,6 +37,7 @@ from cloudless.core.model import BackupPolicy, BackupRepository, BackupTargetRec
 from cloudless.core.model.storage.wal_archive import DatabaseImage, WalStream
 from cloudless.core.registry_logins import find_effective_login
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_supported_agent
 from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.tasks.task_template import build_task_spec
 from cloudless.errors import BackupError, BackupVerificationFailed, Conflict, RepositoryMissing, WrongKey
@@ -128,6 +129,7 @@ class Repositories:
         self, record: BackupRepository, node_id: str, *, writable: bool, session_id: str = ""
     ) -> AsyncIterator[pb.RepositoryAccess]:
         """Yield the message with which a node's agent can open a volume's repository."""
+        require_supported_agent(self._view, node_id, "create, verify or restore backups")
         access = self._build_access(record, await self._select_agent_password(record))
         async with self._node_storage.grant(access, node_id, writable=writable, session_id=session_id) as granted:
             yield codec.to_message(granted, pb.RepositoryAccess)

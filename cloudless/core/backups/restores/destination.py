@@ -161,6 +161,8 @@ def build_dependent_requests(
 def _check_agent(node: Node, volume_count: int) -> str:
     if node.info is None or not node.reachable or node.info.stale:
         return "is offline"
+    if node.has_old_agent:
+        return "needs an upgrade of its agent"
     if len(node.info.volumes) + volume_count > NODE_VOLUMES_MAX:
         return f"has reached the limit of {NODE_VOLUMES_MAX} persistent volumes"
     return ""

@@ -68,7 +68,7 @@ def _should_replace(node: Node, now_ms: int) -> bool:
 
 
 def _can_store(node: Node) -> bool:
-    if node.info is None or not node.reachable or node.spec.draining:
+    if node.info is None or not node.reachable or node.spec.draining or node.has_old_agent:
         return False
     return BE_REACHED not in node.info.unable
 

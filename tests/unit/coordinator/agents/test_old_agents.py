@@ -4,8 +4,11 @@ import asyncio
 
 import pytest
 
-from cloudless.core.model.node_condition import AGENT_TOO_OLD
+from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.core.model.node_condition import AGENT_TOO_OLD, NodeCondition
 from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL
+from cloudless.errors import Conflict
+from tests.harness.builders import TestCluster
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.agents.sessions_fixtures import Agent, serving
 
@@ -19,3 +22,19 @@ async def test_an_old_agent_gets_its_assignments_and_a_condition(version, kinds)
         await eventually(lambda: "assignments" in agent.heard, within_s=5)
         assert [condition.kind for condition in cluster.replica.machine.nodes["n1"].info.conditions] == kinds
         session.cancel()
+
+
+@pytest.fixture
+def old_cluster():
+    cluster = TestCluster()
+    cluster.add_node("old", conditions=(NodeCondition(kind=AGENT_TOO_OLD, message="too old"),))
+    cluster.add_node("new")
+    return cluster
+
+
+@virtually
+async def test_an_old_agent_gets_no_access_to_a_backup_repository(old_cluster):
+    with pytest.raises(Conflict, match="too old to create, verify or restore backups") as refusal:
+        async with Repositories(old_cluster.machine, None, None).grant(None, "old", writable=True):
+            pass
+    assert refusal.value.hint == "upgrade the agent with `cloudless upgrade old`"

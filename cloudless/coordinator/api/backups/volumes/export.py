@@ -11,6 +11,7 @@ from cloudless.coordinator.api.volumes.download_events import record_download
 from cloudless.coordinator.api.volumes.volumes import parse_volume_ref
 from cloudless.core.backups.volumes.restore_advice import suggest_restore
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_supported_agent
 from cloudless.core.volumes.status import VolumeStatus, list_volumes
 from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc.v1 import volume_restore_pb2 as pb
@@ -38,6 +39,7 @@ class ExportHandler:
             )
         view = await self._access.read_view(ReadOptions(), context)
         volume = _select_data(view, namespace, name, request.id)
+        require_supported_agent(view, volume.node_id, "export volumes")
         archive = ArchiveVolumeRequest(volume_id=volume.id, volume_name=name, freeze_timeout_s=request.freeze_timeout_s)
         await record_download(
             self._access, "VolumeExported", f"volume/{namespace}/{name}", f"exported directory {volume.id}"
