@@ -12,6 +12,7 @@ from cloudless.core.model import Desired, TaskDesired
 from cloudless.core.state import Task, View
 from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.core.state.reverted_folders import list_reverted_folders
+from cloudless.core.tasks.registry_digests import inline_digest
 from cloudless.core.volumes.image_volumes import is_replicated_service, keeps_image_volumes
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -70,6 +71,9 @@ def _to_assignment(view: View, task: Task) -> TaskDesired:
     A terminated task is always sent as stopped, so that an agent that has lost its journal does not run it again.
     """
     desired = replace(task.desired, desired=Desired.STOPPED) if task.ended else task.desired
+    node = view.nodes.get(desired.node_id)
+    if desired.spec.registry_digest and node is not None and node.has_old_agent:
+        desired = replace(desired, spec=inline_digest(desired.spec))
     if is_drill(view):
         desired = replace(desired, spec=isolate_task(desired.spec))
     if any(volume.folder and volume.persistent for volume in desired.spec.volumes):

@@ -4,8 +4,11 @@ import asyncio
 
 import pytest
 
+from cloudless.coordinator.agents.assignments import _to_assignment
 from cloudless.coordinator.backups.volumes.repositories import Repositories
+from cloudless.core.model import TaskDesired, TaskSpec
 from cloudless.core.model.node_condition import AGENT_TOO_OLD, NodeCondition
+from cloudless.core.state import Task
 from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL
 from cloudless.errors import Conflict
 from tests.harness.builders import TestCluster
@@ -38,3 +41,20 @@ async def test_an_old_agent_gets_no_access_to_a_backup_repository(old_cluster):
         async with Repositories(old_cluster.machine, None, None).grant(None, "old", writable=True):
             pass
     assert refusal.value.hint == "upgrade the agent with `cloudless upgrade old`"
+
+
+@pytest.mark.parametrize(("node_id", "expected"), [("old", ("app:1@sha256:ab", "")), ("new", ("app:1", "sha256:ab"))])
+def test_an_old_agent_gets_the_digest_in_the_image_name(old_cluster, node_id, expected):
+    spec = TaskSpec(image="app:1", registry_digest="sha256:ab")
+    desired = TaskDesired(
+        id="t1",
+        namespace="shop",
+        workload="web",
+        workload_uid="u1",
+        task_generation=1,
+        slot=0,
+        node_id=node_id,
+        spec=spec,
+    )
+    assigned = _to_assignment(old_cluster.machine, Task(desired, 1, 1)).spec
+    assert (assigned.image, assigned.registry_digest) == expected
