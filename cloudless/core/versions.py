@@ -99,14 +99,14 @@ def list_rolling_upgrade_blockers(
     `coordinators` lists their versions. Once one of them is past the oldest supported level, the older CLI can no
     longer upgrade the cluster, so old agents are upgraded directly.
     """
-    if not _is_past_oldest_level(target):
+    if not is_past_oldest_level(target):
         return []
     if is_unsupported(level):
         return [describe_unsupported_level(level)]
-    return [] if any(map(_is_past_oldest_level, coordinators)) else describe_unsupported_agents(agents)
+    return [] if any(map(is_past_oldest_level, coordinators)) else describe_unsupported_agents(agents)
 
 
-def _is_past_oldest_level(version: str) -> bool:
+def is_past_oldest_level(version: str) -> bool:
     level = level_of(version)
     return has_reached(level, OLDEST_SUPPORTED_LEVEL) and level != OLDEST_SUPPORTED_LEVEL
 

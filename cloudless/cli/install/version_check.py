@@ -1,7 +1,8 @@
 """Refuse to install this version into a running cluster that must first be upgraded to the latest release.
 
-The queries use the service's own identity, which cannot list nodes, so only the agent of this host is checked. A
-cluster that does not respond is accepted, because stopped data of any release can be opened.
+The queries use the service's own identity, which cannot list nodes, so only the agent of this host is checked. With
+TLS, an agent cannot read the level either, so its installed version is the only evidence. A cluster that does not
+respond is accepted, because stopped data of any release can be opened.
 """
 
 from __future__ import annotations
@@ -24,7 +25,6 @@ from cloudless.core.versions import (
     level_of,
 )
 from cloudless.errors import CloudlessError, VersionRefused
-from cloudless.rpc.v1.common_pb2 import ResponseHeader
 from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 from cloudless.settings import AgentSettings, CoordinatorSettings
 
@@ -44,15 +44,17 @@ def require_supported_cluster(settings: CoordinatorSettings | AgentSettings, lay
 
 
 def _find_blocker(settings: CoordinatorSettings | AgentSettings, layout: Layout) -> str:
-    has_old_agent = _runs_unsupported_agent(layout)
-    if isinstance(settings, CoordinatorSettings):
-        with open_client(settings) as client:
+    is_coordinator = isinstance(settings, CoordinatorSettings)
+    has_old_agent = _runs_unsupported_agent(layout) or (not is_coordinator and _has_unsupported_build(layout))
+    if is_coordinator or not settings.tls:
+        with _connect(settings) as client:
             status = get_status(client)
         if is_unsupported(status.feature_level):
             return describe_unsupported_level(status.feature_level)
         header = status.header
     elif has_old_agent:
-        header = _fetch_header(settings)
+        with _connect(settings) as client:
+            header = client.call(WHO_AM_I, WhoAmIRequest()).header
     else:
         return ""
     # Only a coordinator that is newer than 0.14 reports its level in the header. Its old agents are upgraded directly.
@@ -65,12 +67,19 @@ def _runs_unsupported_agent(layout: Layout) -> bool:
     systemd = Systemd(layout.booted)
     if not systemd.is_available or not systemd.read_state(unit_name(AGENT)).is_running:
         return False
-    build_file = layout.build_file(AGENT)  # The oldest installations have no such file.
-    build = build_file.read_text(encoding="utf-8") if build_file.exists() else ""
-    return not has_reached(level_of(build), OLDEST_SUPPORTED_LEVEL)
+    # The oldest installations have no build file.
+    return not layout.build_file(AGENT).exists() or _has_unsupported_build(layout)
 
 
-def _fetch_header(settings: AgentSettings) -> ResponseHeader:
+def _has_unsupported_build(layout: Layout) -> bool:
+    build_file = layout.build_file(AGENT)
+    if not build_file.exists():
+        return False
+    return not has_reached(level_of(build_file.read_text(encoding="utf-8")), OLDEST_SUPPORTED_LEVEL)
+
+
+def _connect(settings: CoordinatorSettings | AgentSettings) -> Client:
+    if isinstance(settings, CoordinatorSettings):
+        return open_client(settings)
     credentials = IdentityDir(settings.identity_dir).load() if settings.tls else None
-    with Client(find_addresses(settings.coordinators, {}), QUERY_TIMEOUT_S, credentials) as client:
-        return client.call(WHO_AM_I, WhoAmIRequest()).header
+    return Client(find_addresses(settings.coordinators, {}), QUERY_TIMEOUT_S, credentials)

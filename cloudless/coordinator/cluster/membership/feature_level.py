@@ -4,9 +4,10 @@ The check runs at startup and again whenever the level changes. The startup chec
 serving, leading or writing. The later checks stop a coordinator that was compatible when it started, either because the
 level has been raised or because several versions bootstrapped the cluster together.
 
-If the stored level is below the oldest supported level, startup waits until every member runs a supported version, and
-then raises the level. Until then, the coordinator does not register, campaign, write or serve. Its etcd member keeps
-voting, so older coordinators that still run keep their quorum, and the older version can start on this data again.
+If the stored level is below the oldest supported level, startup waits until every member runs a version after that level,
+and then raises the level. A member of the oldest supported release may still be serving at the old level. While it
+waits, the coordinator does not register, campaign, write or serve. Its etcd member keeps voting, so older coordinators
+that still run keep their quorum, and the older version can start on this data again.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from cloudless.core import keys
 from cloudless.core.keys import Kind
 from cloudless.core.model import ClusterRecord, JoinRecord
 from cloudless.core.state import Applied
-from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, find_version_conflict, has_reached, level_of
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, find_version_conflict, has_reached, is_past_oldest_level
 from cloudless.errors import CloudlessError, NoSpace, VersionRefused
 from cloudless.ports import Compare, Put, Relation, Store, Target, Txn
 from cloudless.rpc.codec import Malformed, decode_record, encode_record
@@ -94,7 +95,7 @@ class StartupLevelCheck:
         return False
 
     async def _list_blocking_members(self) -> list[str]:
-        """Describe the members that may run an unsupported version. A spare counts, because it can become a voter."""
+        """Describe the members that may serve at the old level. A spare counts, because it can become a voter."""
         members = await self._admin.members()
         names = {member.name for member in members} - {"", self._own_id}  # An unnamed member has never started.
         if not names:
@@ -140,16 +141,16 @@ class StartupLevelCheck:
 def _describe_member(name: str, versions: Mapping[str, str]) -> str:
     if name not in versions:
         return f"{name} does not respond"
-    if has_reached(level_of(versions[name]), OLDEST_SUPPORTED_LEVEL):
+    if is_past_oldest_level(versions[name]):
         return ""
     return f"{name} runs {versions[name] or 'an older version'}"
 
 
 def _describe_wait(level: str, blockers: Sequence[str]) -> str:
     return (
-        f"the data is at feature level {level}, so this coordinator waits until every member runs cloudless "
-        f"{OLDEST_SUPPORTED_LEVEL} or newer: {', '.join(blockers)}. If the cluster was stopped, start this version on "
-        f"those hosts. If it is running, install the previous version here again, and upgrade to "
+        f"the data is at feature level {level}, so this coordinator waits until every member runs a version after "
+        f"{OLDEST_SUPPORTED_LEVEL}: {', '.join(blockers)}. If the cluster was stopped, start this version on "
+        f"those hosts. If it is running, install the previous version here again, and finish the upgrade to "
         f"{OLDEST_SUPPORTED_LEVEL} first. See docs/reference/older-versions.md"
     )
 

@@ -20,12 +20,13 @@ NODE = read_agent_settings(ENVIRON | {"CLOUDLESS_COORDINATOR_ADDR": "127.0.0.1:1
 
 @pytest.fixture
 def check(tmp_path, monkeypatch):
-    def check(settings, level, *, agent_build, is_upgraded=False):
+    def check(settings, level, *, agent_build, is_upgraded=False, is_stopped=False):
         """`level` is None if the cluster is stopped, and `agent_build` is None if the agent is."""
         layout = Layout(tmp_path, tmp_path, tmp_path, tmp_path)
+        layout.build_file(AGENT).unlink(missing_ok=True)
         if agent_build:
             layout.build_file(AGENT).write_text(f"{agent_build}, build 1f, Python 3.11\n")
-        state = SimpleNamespace(is_running=agent_build is not None)
+        state = SimpleNamespace(is_running=agent_build is not None and not is_stopped)
         status = GetStatusResponse(feature_level=level, header={"feature_level": level if is_upgraded else ""})
         client = Mock(call=Mock(side_effect=[Unavailable("down") if level is None else status]))
         monkeypatch.setattr(version_check, "Systemd", lambda booted: Mock(read_state=lambda unit: state))
@@ -36,11 +37,12 @@ def check(tmp_path, monkeypatch):
     return check
 
 
-def test_an_old_level_is_refused_unless_the_cluster_is_stopped(check):
+@pytest.mark.parametrize("settings", [COORDINATOR, NODE])
+def test_an_old_level_is_refused_unless_the_cluster_is_stopped(check, settings):
     with pytest.raises(VersionRefused, match=r"feature level 0\.13"):
-        check(COORDINATOR, "0.13", agent_build=None)
-    check(COORDINATOR, None, agent_build=None)
-    check(COORDINATOR, OLDEST, agent_build=f"{OLDEST}.0")
+        check(settings, "0.13", agent_build=None)
+    check(settings, None, agent_build=None)
+    check(settings, OLDEST, agent_build=f"{OLDEST}.0")
 
 
 @pytest.mark.parametrize("settings", [COORDINATOR, NODE])
@@ -50,3 +52,12 @@ def test_a_running_old_agent_is_refused_unless_its_coordinators_are_upgraded(che
         check(settings, OLDEST, agent_build=build)
     check(settings, OLDEST, agent_build=build, is_upgraded=True)
     check(settings, OLDEST, agent_build=None)
+
+
+def test_a_stopped_old_agent_with_tls_is_refused_while_old_coordinators_run(check, monkeypatch):
+    monkeypatch.setattr(version_check, "IdentityDir", Mock())
+    settings = read_agent_settings({"CLOUDLESS_NODE_ID": "h1", "CLOUDLESS_COORDINATOR_ADDR": "127.0.0.1:1"})
+    with pytest.raises(VersionRefused, match="the agent on this host"):
+        check(settings, "0.13", agent_build="0.13.0", is_stopped=True)
+    check(settings, OLDEST, agent_build="0.13.0", is_stopped=True, is_upgraded=True)
+    check(settings, None, agent_build="0.13.0", is_stopped=True)

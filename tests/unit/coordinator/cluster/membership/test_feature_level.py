@@ -107,14 +107,19 @@ async def test_a_coordinator_ends_when_the_level_is_raised_beyond_it() -> None:
 
 @pytest.mark.parametrize(
     ("member", "version", "reason"),
-    [("c2", None, "c2 does not respond"), ("c2", "0.13.0", "c2 runs 0.13.0"), ("spare", "", "spare runs an older")],
+    [
+        ("c2", None, "c2 does not respond"),
+        ("c2", "0.13.0", "c2 runs 0.13.0"),
+        ("c2", f"{OLDEST_SUPPORTED_LEVEL}.0", f"c2 runs {OLDEST_SUPPORTED_LEVEL}.0"),
+        ("spare", "", "spare runs an older"),
+    ],
 )
 @virtually
-async def test_an_old_level_is_raised_only_once_every_member_runs_a_supported_version(member, version, reason):
+async def test_an_old_level_is_raised_only_once_every_member_runs_a_newer_version(member, version, reason):
     cluster, log = Cluster(), []
     await cluster.put(keys.CLUSTER, ClusterRecord(id="kl", feature_level="0.1"))
     await cluster.put(keys.join("spare"), JoinRecord(id="spare", api_address="spare:1"))
-    peers = {"c2": "1.4.0", "spare": f"{OLDEST_SUPPORTED_LEVEL}.0", member: version}
+    peers = {"c2": "1.4.0", "spare": "1.4.0", member: version}
     starting = asyncio.create_task(require_compatible_version(cluster.store, "1.4.0", log.append, peers))
     await eventually(lambda: len(log) > 3, within_s=60)
     assert reason in log[-1]
