@@ -18,7 +18,7 @@ from cloudless.core.manifest import (
     restore_annotations,
     restore_redacted_values,
 )
-from cloudless.core.manifest.defaults import CompletedSpec, complete_spec
+from cloudless.core.manifest.defaults import CompletedSpec, complete_spec, keeps_open_ports
 from cloudless.core.manifest.redaction.spec_redaction import redact_spec, redact_values
 from cloudless.core.manifest.schedule_zones import complete_time_zone
 from cloudless.core.previews.confinement import confine_spec
@@ -84,8 +84,10 @@ def complete_manifest(
         errors.add(error, workload)
         # The privilege check needs the defaults. Without them, it would report that the tasks run as root.
         completed = complete_spec(spec, manifest.left_open, before, _ANY_LEVEL)
-    if keeps_defaults and before is not None:
-        completed = CompletedSpec(replace(completed.spec, gives_gpus=before.spec.gives_gpus), before.defaults_level)
+    if before is not None and (keeps_defaults or keeps_open_ports(before, level)):
+        only_counts_gpus = before.spec.requests.gpus > 0 and not before.spec.gives_gpus
+        gives_gpus = completed.spec.gives_gpus and not only_counts_gpus
+        completed = CompletedSpec(replace(completed.spec, gives_gpus=gives_gpus), before.defaults_level)
     spec = confine_spec(view, manifest.namespace, completed.spec)
     with errors.collect(workload, "spec"):
         spec = pin_newest(view, manifest.namespace, spec)

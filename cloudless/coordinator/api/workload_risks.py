@@ -20,9 +20,11 @@ from cloudless.core.compose.safeguards.older_defaults import find_closed_ports, 
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind, build_risk_error
 from cloudless.core.compose.safeguards.service_history import find_previous_version
 from cloudless.core.manifest import WorkloadManifest, redact_record
+from cloudless.core.manifest.defaults import keeps_open_ports
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.registry_images.selection import ApplyOrigin, is_in_project, pin_manifest, pin_pushed_images
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import feature_level_of
 from cloudless.rpc.v1 import workload_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions
 from cloudless.rpc.v1.database_check_pb2 import CheckDatabasesRequest
@@ -113,7 +115,8 @@ def _find_risks_of_defaults(view: View, manifest: WorkloadManifest) -> Iterator[
     stored = view.workloads.get((manifest.namespace, manifest.name))
     if stored is None:
         return
-    yield from find_closed_ports(stored.record, manifest.spec)
+    if not keeps_open_ports(stored.record, feature_level_of(view)):
+        yield from find_closed_ports(stored.record, manifest.spec)
     # A viewer must not be able to test a guess of a hidden value.
     yield from find_converted_variables(redact_record(stored.record) if is_viewer() else stored.record, manifest.spec)
 

@@ -22,6 +22,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from cloudless.core import feature_gates
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.manifest.declarations import SPEC
 from cloudless.core.manifest.fields.reader import replace_attributes
 from cloudless.core.manifest.version_gates import find_gated_fields
@@ -76,6 +77,12 @@ def complete_spec(
     if existing is not None and not existing.has_open_ports:  # An unchanged manifest must not change the record.
         return CompletedSpec(spec, existing.defaults_level)
     return CompletedSpec(spec, recorded_level(level))
+
+
+def keeps_open_ports(stored: WorkloadRecord, level: str) -> bool:
+    """Return whether a deployment leaves a Compose service's ports open, because a 0.14 CLI cannot report the risk."""
+    is_service = PROJECT_LABEL in stored.labels
+    return is_service and stored.has_open_ports and not has_reached(level, feature_gates.SAFE_DEFAULTS)
 
 
 def recorded_level(level: str) -> str:

@@ -4,8 +4,8 @@ The check runs at startup and again whenever the level changes. The startup chec
 serving, leading or writing. The later checks stop a coordinator that was compatible when it started, either because the
 level has been raised or because several versions bootstrapped the cluster together.
 
-If the stored level is below the oldest supported level, startup waits until every member runs a version after that level,
-and then raises the level. A member of the oldest supported release may still be serving at the old level. While it
+If the stored level is below the oldest supported level, startup waits until every member runs a later release, and
+then raises the level. A member of the oldest supported release may still be serving at the old level. While it
 waits, the coordinator does not register, campaign, write or serve. Its etcd member keeps voting, so older coordinators
 that still run keep their quorum, and the older version can start on this data again.
 """

@@ -209,7 +209,8 @@ class Conversion:
     `manifests` maps each service to its manifest as plain data. Do not use the manifests or prerequisites if any
     setting was rejected. `placement_reasons` explains for each service what determines its node.
     `warns_about_copies` means that a warning replaces the note about copied paths. `opens_declared_ports` means that
-    the nodes have no firewall rules, so every declared port is open on a random host port.
+    the nodes have no firewall rules, so every declared port is open on a random host port. `keeps_open_ports` means
+    that services with older defaults keep them at the cluster's feature level.
     """
 
     namespace: str
@@ -219,6 +220,7 @@ class Conversion:
     warnings: tuple[str, ...] = ()
     warns_about_copies: bool = False
     opens_declared_ports: bool = False
+    keeps_open_ports: bool = False
     groups: tuple[ServiceGroup, ...] = ()
     placement_reasons: Mapping[str, str] = field(default_factory=dict)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 from typing import Any
 
+from cloudless.core import feature_gates
 from cloudless.core.compose.bind_mounts import BIND_MOUNTS_ANNOTATION, encode_annotation
 from cloudless.core.compose.convert.colocation.groups import assign_groups, find_groups
 from cloudless.core.compose.convert.colocation.pins import pin_to_gateways, pin_to_mounts
@@ -146,6 +147,7 @@ def convert_project(project: Project, facts: DeploymentFacts) -> Conversion:
         warnings=warnings,
         warns_about_copies=bool(new_volume_paths),
         opens_declared_ports=not facts.can_publish_ports,
+        keeps_open_ports=not facts.supports(feature_gates.SAFE_DEFAULTS),
         groups=tuple(groups),
         placement_reasons=reasons,
     )

@@ -16,6 +16,8 @@ from cloudless.core.tasks.port_matching import match_ports
 
 
 def find_closed_service_ports(facts: SafeguardFacts) -> Iterator[Risk]:
+    if facts.desired.conversion.keeps_open_ports:
+        return
     for service, manifest in facts.manifests.items():
         deployed = facts.observed.services.get(service)
         if deployed is None or not deployed.record.has_open_ports:

@@ -218,3 +218,19 @@ async def test_compose_stop_keeps_the_defaults_and_up_replaces_them(run_shop):
         assert (response.results[0].changed_fields, is_open(shop)) == (["replicas"], True)
         await shop.up(service)
         assert (shop.get_record("web").spec.gives_gpus, is_open(shop)) == (True, False)
+
+
+@virtually
+async def test_compose_up_keeps_the_ports_open_until_the_upgrade_is_finished(run_shop):
+    service = build_manifest("web", ports=[{"name": "http", "containerPort": 80}])
+    async with run_shop() as shop:
+        await shop.up(service)
+        await store_as_old(shop, "0.2")
+        await shop.set_level("0.14")
+        await shop.up(service)
+        assert is_open(shop)
+        stored = await shop.workloads.GetWorkload(pb.GetWorkloadRequest(**WEB, with_manifest=True), context())
+        assert not await find_risks(shop, stored.manifest)
+        await shop.set_level("0.15")
+        await shop.up(service)
+        assert not is_open(shop)

@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
+from cloudless.core.compose.convert.project_converter import convert
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
@@ -16,12 +18,14 @@ EXPOSED = {"web": {"expose": [80]}}
 
 @pytest.fixture
 def find(tmp_path):
-    def list_closed(defaults_level, after):
+    def list_closed(defaults_level, after, level="0.15"):
+        desired = desire(tmp_path, after)
+        conversion = convert(desired.project, DeploymentFacts(feature_level=level))
         observed = observe(desire(tmp_path, EXPOSED))
         web = observed.services["web"]
         services = {"web": replace(web, record=replace(web.record, defaults_level=defaults_level))}
         inputs = VolumeInputs(
-            desired=desire(tmp_path, after),
+            desired=replace(desired, conversion=conversion),
             observed=replace(observed, services=services),
             record=ProjectRecord(name="shop"),
             volumes=[],
@@ -43,3 +47,7 @@ def test_an_open_port_that_becomes_private_is_a_risk(find):
 def test_a_published_or_already_private_port_is_no_risk(find):
     assert find("0.2", {"web": {"ports": ["8080:80"]}}) == []
     assert find("0.3", EXPOSED) == []
+
+
+def test_there_is_no_risk_until_the_upgrade_is_finished(find):
+    assert find("0.2", EXPOSED, level="0.14") == []
