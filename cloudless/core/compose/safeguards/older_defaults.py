@@ -12,6 +12,7 @@ from cloudless.core.compose.safeguards.risk import Risk, RiskKind
 from cloudless.core.manifest import parse_manifest
 from cloudless.core.manifest.unquoted_env_values import list_converted_variables
 from cloudless.core.model import Port, WorkloadRecord, WorkloadSpec
+from cloudless.core.network.external_access.change_warnings import list_closed_ports
 from cloudless.core.tasks.port_matching import match_ports
 
 
@@ -26,13 +27,13 @@ def find_closed_service_ports(facts: SafeguardFacts) -> Iterator[Risk]:
             problem = _describe_closed_ports(
                 f"service {service}", [str(port.container_port or port.name) for port in ports]
             )
-            yield Risk(RiskKind.CLOSED_PORT, problem, "for outside clients, add `ports` or `x-cloudless.ingress`")
+            yield Risk(RiskKind.CLOSED_PORT, problem, "outside clients need `ports` or `x-cloudless.ingress`")
 
 
 def find_closed_ports(stored: WorkloadRecord, submitted: WorkloadSpec) -> Iterator[Risk]:
     if stored.has_open_ports and (ports := _list_closed_ports(stored.spec, submitted)):
         problem = _describe_closed_ports(f"workload {stored.name}", [port.name for port in ports])
-        yield Risk(RiskKind.CLOSED_PORT, problem, "for outside clients, add `publish` to the port, or add `ingress`")
+        yield Risk(RiskKind.CLOSED_PORT, problem, "outside clients need `publish` on the port, or `ingress`")
 
 
 def find_converted_variables(stored: WorkloadRecord, submitted: WorkloadSpec) -> Iterator[Risk]:
@@ -46,13 +47,11 @@ def find_converted_variables(stored: WorkloadRecord, submitted: WorkloadSpec) ->
 
 
 def _list_closed_ports(before: WorkloadSpec, after: WorkloadSpec) -> list[Port]:
-    """Return the existing ports that would have neither a host port, nor a published port, nor a route."""
-    published = {port.name for port in after.service.ports if port.published}
-    reachable = published | {route.port for route in after.service.routes}
+    closed = list_closed_ports(before, after)
     existing = match_ports(after.ports, before.ports)
-    return [port for port in after.ports if port.name in existing and not port.host_port and port.name not in reachable]
+    return [port for port in after.ports if port.name in existing and port.name in closed]
 
 
 def _describe_closed_ports(subject: str, ports: list[str]) -> str:
     noun = "port" if len(ports) == 1 else "ports"
-    return f"{noun} {', '.join(ports)} of {subject} would no longer be reachable from outside the cluster"
+    return f"{noun} {', '.join(ports)} of {subject} would no longer be reachable directly from outside the cluster"

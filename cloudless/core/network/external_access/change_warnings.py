@@ -23,10 +23,10 @@ def list_interruption_warnings(before: WorkloadRecord | None, after: WorkloadRec
     """Yield a warning for each port or route that the update makes unreachable, temporarily or permanently."""
     if before is None:
         return
-    if diff_network_defaults(before, after) and (closed_ports := _list_unreachable_ports(after.spec)):
+    if diff_network_defaults(before, after) and (closed_ports := list_closed_ports(before.spec, after.spec)):
         yield (
-            "spec.ports: the new defaults make these ports unreachable from outside the cluster: "
-            f"{', '.join(closed_ports)}; to allow external access, publish them or set `spec.ingress`"
+            "spec.ports: the new defaults end the direct access to these ports from outside the cluster: "
+            f"{', '.join(closed_ports)}; outside clients need a published port or `spec.ingress`"
         )
     matched = match_ports(after.spec.ports, before.spec.ports) | match_route_ports(after.spec, before.spec)
     previous = dict(_list_entry_points(before.spec))
@@ -39,14 +39,24 @@ def list_interruption_warnings(before: WorkloadRecord | None, after: WorkloadRec
         )
 
 
+def list_closed_ports(before: WorkloadSpec, after: WorkloadSpec) -> list[str]:
+    """Return the ports that lose their direct access with the current defaults, and get no replacement.
+
+    A route or a published port that `before` already has is no replacement, because clients may not be using it.
+    """
+    matched = match_ports(after.ports, before.ports)
+    private = _list_private_ports(after)
+    return [name for name in private if _list_exposures(after, name) <= _list_exposures(before, matched.get(name))]
+
+
 def _list_private_ports(spec: WorkloadSpec) -> list[str]:
     return [port.name for port in spec.ports if not port.host_port]
 
 
-def _list_unreachable_ports(spec: WorkloadSpec) -> list[str]:
-    published = {port.name for port in spec.service.ports if port.published}
-    routed = {route.port for route in spec.service.routes}
-    return [name for name in _list_private_ports(spec) if name not in published | routed]
+def _list_exposures(spec: WorkloadSpec, port_name: str | None) -> set[str]:
+    published = {"publish" for port in spec.service.ports if port.published and port.name == port_name}
+    routed = {"ingress" for route in spec.service.routes if route.port == port_name}
+    return published | routed
 
 
 def _list_entry_points(spec: WorkloadSpec) -> Iterator[tuple[tuple[str, object], str]]:

@@ -141,7 +141,7 @@ async def test_plan_and_apply_say_that_the_open_ports_of_a_stored_workload_close
         (planned,) = (await made.workloads.PlanWorkload(PlanWorkloadRequest(manifest=write("web")), CONTEXT)).workloads
         changes = {field.path: (field.before, field.after) for field in planned.fields}
         assert changes["ports (open to)"] == ("anybody", "the cluster")
-        assert "unreachable from outside the cluster: http" in (await apply(made.workloads, write("web"))).warnings[0]
+        assert "ports from outside the cluster: http" in (await apply(made.workloads, write("web"))).warnings[0]
 
 
 @virtually

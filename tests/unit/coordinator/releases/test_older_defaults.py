@@ -234,3 +234,15 @@ async def test_compose_up_keeps_the_ports_open_until_the_upgrade_is_finished(run
         await shop.set_level("0.15")
         await shop.up(service)
         assert not is_open(shop)
+
+
+@pytest.mark.parametrize(
+    "lines", [["ports: [{name: http, containerPort: 80, publish: 8080}]"], [PORT, "ingress: [{host: a.test}]"]]
+)
+@virtually
+async def test_an_existing_route_or_published_port_does_not_replace_the_direct_access(run_old, lines):
+    async with run_old(*lines) as shop:
+        assert [risk.kind for risk in await find_risks(shop, write(*lines))] == ["closed-port"]
+        request = pb.ApplyWorkloadRequest(manifest=write(*lines), accepted_risks=["closed-port"])
+        (result,) = (await shop.workloads.ApplyWorkload(request, context())).results
+        assert any("end the direct access to these ports" in warning for warning in result.warnings)

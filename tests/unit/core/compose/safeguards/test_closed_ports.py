@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
-from cloudless.core.compose.convert.project_converter import convert
+from cloudless.core.compose.plan.conversion import convert
 from cloudless.core.compose.project_record import ProjectRecord
 from cloudless.core.compose.safeguards.detached_volumes import VolumeInputs
 from cloudless.core.compose.safeguards.facts import FrontEnd, SafeguardFacts
@@ -39,7 +39,7 @@ def find(tmp_path):
 
 def test_an_open_port_that_becomes_private_is_a_risk(find):
     assert find("0.2", EXPOSED) == [
-        "port 80 of service web would no longer be reachable from outside the cluster; for outside clients, add "
+        "port 80 of service web would no longer be reachable directly from outside the cluster; outside clients need "
         "`ports` or `x-cloudless.ingress`"
     ]
 
