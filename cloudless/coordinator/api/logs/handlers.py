@@ -45,6 +45,7 @@ from cloudless.coordinator.api.tasks import find_task
 from cloudless.coordinator.api.workloads import find_workload
 from cloudless.core.manifest import DEFAULT_NAMESPACE
 from cloudless.core.state import Applied
+from cloudless.core.state.cluster_view import require_supported_agent
 from cloudless.errors import CloudlessError, FieldViolation, InvalidSpec, NotFound, Unavailable
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -271,6 +272,8 @@ class _LogStream:
         """
         reported = False
         self._last_received_s.pop(source.task.id, None)
+        if self._request.until_ms:
+            require_supported_agent(self._access.view, source.task.desired.node_id, "end a log at a given time")
         while True:
             try:
                 return await (self._continue_history if self._request.history else self._stream_from_agent)(source)

@@ -26,6 +26,7 @@ from cloudless.coordinator.api.logs.source_selection import (
 )
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.state import Node, Task, View
+from cloudless.core.state.cluster_view import require_supported_agent
 from cloudless.errors import AgentUnreachable, CloudlessError, NotFound
 from cloudless.rpc.v1 import agent_pb2
 from cloudless.rpc.v1 import workload_pb2 as pb
@@ -157,6 +158,8 @@ class HistoryReader:
 
         async def pump() -> None:
             try:
+                if self._request.until_ms:
+                    require_supported_agent(self._view, node.id, "end a log at a given time")
                 await read(node, tasks, queue.put)
             except Exception as error:  # the other nodes must still be read
                 await self._report_failure(node, tasks, str(error) or repr(error), queue.put)

@@ -5,12 +5,15 @@ import asyncio
 import pytest
 
 from cloudless.coordinator.agents.assignments import _to_assignment
+from cloudless.coordinator.api.logs.history import HistoryReader
+from cloudless.coordinator.api.logs.source_selection import LogTarget
 from cloudless.coordinator.backups.volumes.repositories import Repositories
 from cloudless.core.model import TaskDesired, TaskSpec
 from cloudless.core.model.node_condition import AGENT_TOO_OLD, NodeCondition
 from cloudless.core.state import Task
 from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL
 from cloudless.errors import Conflict
+from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 from tests.harness.builders import TestCluster
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.agents.sessions_fixtures import Agent, serving
@@ -58,3 +61,11 @@ def test_an_old_agent_gets_the_digest_in_the_image_name(old_cluster, node_id, ex
     )
     assigned = _to_assignment(old_cluster.machine, Task(desired, 1, 1)).spec
     assert (assigned.image, assigned.registry_digest) == expected
+
+
+@virtually
+async def test_an_old_agent_is_not_asked_for_a_log_with_an_end_time(old_cluster):
+    target = LogTarget("shop", "web", "", "u1", "old")
+    reader = HistoryReader(old_cluster.machine, None, ReadLogsRequest(until_ms=1), target)
+    (response,) = [response async for response in reader.read()]
+    assert "the agent on node old is too old to end a log" in str(response)
