@@ -131,8 +131,8 @@ def sync_folder(
     disk = tree.observe(changed, new)
     plan = plan_folder(changed, new, disk)
     preexisting = _update_preexisting(applied, changed, new, disk)
-    begun = (*(index for index in applied.begun if index != new), new)
-    _write(volume, replace(applied, begun=begun, preexisting=preexisting))
+    unfinished = (*(index for index in applied.begun if index != new), new)
+    _write(volume, replace(applied, begun=unfinished, preexisting=preexisting))
     changed_concurrently = tree.apply_plan(plan, read, mounted)
     since_ms = max(target.since_ms, applied.since_ms)
     # An omitted file stays in the index, so that an edit from another checkout still applies.

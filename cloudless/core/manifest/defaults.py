@@ -1,4 +1,4 @@
-"""Apply the defaults that differ from those of the model, which describe stored records that lack a field.
+"""Apply the defaults that differ from the model's defaults, which describe stored records that lack a field.
 
 ::
 
@@ -50,7 +50,7 @@ class CompletedSpec:
 
 
 def find_omitted_defaults(raw_spec: object) -> tuple[str, ...]:
-    """Return the paths of the fields that a manifest omits and whose defaults differ from those of the model."""
+    """Return the paths of the fields that a manifest omits and whose defaults differ from the model's."""
     return tuple(path for path in _CHANGED_DEFAULTS if not _is_set(raw_spec, path.split(".")))
 
 

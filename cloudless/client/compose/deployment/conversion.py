@@ -45,7 +45,7 @@ class ConversionInputs:
     initial_hostnames: Mapping[str, str]
 
 
-def convert_project(inputs: ConversionInputs) -> DesiredProject:
+def convert_selection(inputs: ConversionInputs) -> DesiredProject:
     selection = inputs.selection
     whole = inputs.local_databases.mark_folders(convert(inputs.project, inputs.facts))
     for service in inputs.initial_hostnames.keys() & whole.manifests.keys():

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from cloudless.client.compose import conversion_inputs
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts, read_cluster_facts
-from cloudless.client.compose.deployment.conversion import ConversionInputs, ServiceSelection, convert_project
+from cloudless.client.compose.deployment.conversion import ConversionInputs, ServiceSelection, convert_selection
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.hooks import Hooks
@@ -76,11 +76,11 @@ def _prepare_project(
         initial_hostnames=_map_initial_hostnames(cluster.observed),
     )
     reverted = list_reverted_images(cluster.history) if selection.rebuild_reverted else set()
-    candidates = convert_project(inputs).conversion.prerequisites.builds.values()
+    candidates = convert_selection(inputs).conversion.prerequisites.builds.values()
     builds = [build for build in candidates if _needs_build(build, selection, cluster.inventory, reverted)]
     unbuilt = [build.service for build in builds]
     inputs = replace(inputs, facts=conversion_inputs.add_image_ports(facts, project, cluster.deployed, unbuilt))
-    desired = convert_project(inputs)
+    desired = convert_selection(inputs)
     require_accepted(desired.conversion)
     source = build_source(project.inputs, desired.conversion.manifests, cluster.last_source)
     return PreparedProject(

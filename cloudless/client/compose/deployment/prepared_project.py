@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from cloudless.client.compose import conversion_inputs
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
-from cloudless.client.compose.deployment.conversion import ConversionInputs, ServiceSelection, convert_project
+from cloudless.client.compose.deployment.conversion import ConversionInputs, ServiceSelection, convert_selection
 from cloudless.client.compose.image_platforms import ImagePlatforms, parse_specs
 from cloudless.client.compose.placement.conversion_facts import build_bind_facts
 from cloudless.client.compose.project_options import ProjectOptions
@@ -76,7 +76,7 @@ class PreparedProject:
         """Convert the project again, because the ports that its new images expose may change the routes."""
         facts = conversion_inputs.add_image_ports(self.inputs.facts, self.project, self.cluster.deployed, unbuilt=())
         inputs = replace(self.inputs, facts=facts)
-        desired = convert_project(inputs)
+        desired = convert_selection(inputs)
         require_accepted(desired.conversion)
         return replace(self, inputs=inputs, desired=desired)
 
@@ -86,7 +86,7 @@ class PreparedProject:
         if not new:
             return self
         inputs = replace(self.inputs, initial_hostnames={**self.inputs.initial_hostnames, **new})
-        return replace(self, inputs=inputs, desired=convert_project(inputs))
+        return replace(self, inputs=inputs, desired=convert_selection(inputs))
 
     def convert_with_bind_mounts(self, checkout: BindMounts) -> Conversion:
         """Convert the project as if it mounted its local paths from `checkout`."""
