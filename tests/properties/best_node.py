@@ -1,8 +1,10 @@
 """Rank nodes for a task by the documented preferences, using the cluster's records instead of scheduler code.
 
-See "Preferences" in `docs/reference/tasks.md`. Nodes to avoid rank last. The next criteria are `spreadTopology`, the
-lowest weighted loss, and the fullest node (the emptiest with `balance`). Utilization is defined as a fraction of the
-node's rounded size, so it is taken from `node_groups`.
+See "Preferences" and "Load and projects" in `docs/reference/tasks.md`.
+
+Nodes to avoid rank last. The next criteria are `spreadTopology`, the lowest weighted loss, and the fullest node (the
+one with the most headroom with `balance`). Utilization is defined as a fraction of the node's rounded size, so it is
+taken from `node_groups`.
 """
 
 from __future__ import annotations
@@ -63,7 +65,11 @@ def judge_node(
     for other in others:
         left_of -= other.requests if other.node_id == node_id else Resources()
     size = size_of(info.capacity)
-    left = share(left_of, size) - share(task.requests, size)
+    headroom = share(left_of, size)
+    if wishes.balance:
+        tasks = sum(other.node_id == node_id for other in others)
+        headroom = headroom * (100 - info.memory_used_percent) * 8 // (100 * (8 + tasks))
+    left = headroom - share(task.requests, size)
     spread = task.placement.spread_topology
     loss = wishes.balance * (1 - left / FULL_SHARE / 2) if wishes.balance else wishes.pack * left / FULL_SHARE / 2
     most = max(_label(other, COST_LABEL) for other in nodes.values())
