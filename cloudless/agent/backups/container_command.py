@@ -31,6 +31,7 @@ from cloudless.ports import LogQuery, StartRequest
 STDIN_PATH = "/.cloudless-stdin"
 OUTPUT_LINES_MAX = 100
 REMOVE_TIMEOUT_S = 60.0
+EXIT_POLL_S = 0.5
 
 
 async def run_in_container(executor: DockerExecutor, request: CommandRequest, start: StartRequest) -> CommandResult:
@@ -77,10 +78,19 @@ async def _remove(executor: DockerExecutor, start: StartRequest) -> None:
         async with asyncio.timeout(REMOVE_TIMEOUT_S):
             await executor.stop(start.task_id, start.attempt, grace_s=0)
             with suppress(NotFound):
-                await executor.wait(start.task_id, start.attempt)
+                await _wait_for_exit(executor, start)
             await executor.remove(start.task_id)
     except (ExecutorError, TimeoutError) as error:
         logger.warning("cannot remove the container of {} until the agent restarts: {!r}", start.task_id, error)
+
+
+async def _wait_for_exit(executor: DockerExecutor, start: StartRequest) -> None:
+    """Repeat the wait, which depends on Docker's events. An agent that is shutting down no longer receives them."""
+    while True:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(EXIT_POLL_S):
+                await executor.wait(start.task_id, start.attempt)
+                return
 
 
 class _ContainerMounts:

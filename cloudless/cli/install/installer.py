@@ -78,13 +78,14 @@ class Installer:
     """The installer for coordinator and agent services on the local host.
 
     `timeout_s` is the maximum time that a service may take to join its cluster. The start has failed once the service
-    has exited `failures_max` times.
+    has exited `failures_max` times. The old process of a service is killed after `stop_timeout_s`, if that is set.
     """
 
     layout: Layout
     progress: Progress = field(default_factory=Progress)
     timeout_s: float = 120.0
     failures_max: int = readiness.FAILURES_MAX
+    stop_timeout_s: float | None = None
 
     def install(self, options: InstallOptions, token: str = "", create_token: Callable[[], str] = str) -> InstallResult:
         """Install a coordinator or an agent as a service, and wait until it has joined the cluster.
@@ -317,7 +318,7 @@ class Installer:
             return
         with self.progress.step(f"start the {role}") as report_status:
             if restart:
-                systemd.start(unit_name(role), unit_changed=unit_changed)
+                systemd.start(unit_name(role), unit_changed=unit_changed, stop_timeout_s=self.stop_timeout_s)
                 remove_durably(self.layout.restart_file(role))
             readiness.wait_until_joined(
                 readiness.Service(systemd, unit_name(role), self.failures_max), check, self.timeout_s, report_status

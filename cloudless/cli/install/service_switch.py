@@ -37,6 +37,8 @@ LEASE_AGE_MAX_S = 5.0
 RESTART_PER_LOAD = 4.0
 """The estimated duration of a restart, as a multiple of the time that the service's modules take to load."""
 LOAD_ATTEMPTS_MAX = 5
+FENCED_STOP_S = 2.0
+"""How long an agent may take to exit while a fence is running out. It recovers from a kill as from a crash."""
 STABLE_S = 5.0
 """How long a new service must keep running after it has joined the cluster."""
 _WITH_SERVICE_WEIGHT = ("systemd-run", "--scope", "--quiet", "--collect", f"--property=CPUWeight={CPU_WEIGHT}")
@@ -117,9 +119,11 @@ def _switch(role: str, fence_s: float, old_services: dict[str, OldService], *, r
     service = readiness.Service(Systemd(layout.booted), unit_name(role))
     # A fence leaves no time for a second attempt.
     is_urgent = rollback and role in old_services and fence_s < math.inf
+    failures_max = 1 if is_urgent else readiness.FAILURES_MAX
+    stop_timeout_s = FENCED_STOP_S if role == AGENT and fence_s < math.inf else None
     activate(Path(sys.prefix))
     try:
-        Installer(layout, failures_max=1 if is_urgent else readiness.FAILURES_MAX).install(InstallOptions(role=role))
+        Installer(layout, failures_max=failures_max, stop_timeout_s=stop_timeout_s).install(InstallOptions(role=role))
         readiness.require_stable(service, STABLE_S)
     except Exception as error:
         if role not in old_services or service.read_state().pid == old_services[role].pid:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
+import signal
 import subprocess
+import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -66,10 +70,11 @@ class Systemd:
         match = re.match(r"systemd (\d+)", self._systemctl("--version", may_fail=True)) if self.is_available else None
         return match is None or int(match[1]) >= BACKOFF_MIN_VERSION
 
-    def start(self, unit: str, *, unit_changed: bool) -> None:
+    def start(self, unit: str, *, unit_changed: bool, stop_timeout_s: float | None = None) -> None:
         """Enable and restart a systemd service. Raises StartupError.
 
         systemd is reloaded only if necessary, because a reload revokes the GPU access of running NVIDIA containers.
+        The old process is killed after `stop_timeout_s`, if that is set.
         """
         state = self.read_state(unit)
         if not state.enabled:
@@ -77,7 +82,20 @@ class Systemd:
         if unit_changed or state.needs_reload:
             self._systemctl("daemon-reload")
         self._systemctl("reset-failed", unit, may_fail=True)
-        self._systemctl("restart", unit)
+        if stop_timeout_s is None or not state.pid:
+            self._systemctl("restart", unit)
+            return
+        timer = threading.Timer(stop_timeout_s, self._kill_old_process, (unit, state.pid))
+        timer.start()
+        try:
+            self._systemctl("restart", unit)
+        finally:
+            timer.cancel()
+
+    def _kill_old_process(self, unit: str, pid: int) -> None:
+        with suppress(ProcessLookupError, StartupError):
+            if self.read_state(unit).pid == pid:
+                os.kill(pid, signal.SIGKILL)
 
     def enable(self, unit: str) -> None:
         """Enable a service so that it starts at boot. Raises StartupError."""

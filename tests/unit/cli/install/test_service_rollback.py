@@ -1,6 +1,8 @@
 """A failed switch returns to the old environment. The builds are small scripts that run under a fake systemd."""
 
 import errno
+import os
+import signal
 import sys
 import venv
 from pathlib import Path
@@ -13,6 +15,7 @@ from cloudless.cli.install import environments, executable, readiness, service_s
 from cloudless.cli.install.systemd import ServiceState
 from cloudless.errors import StartupError
 from tests.unit.cli.install.agent_service_fixtures import SERVICE, UNIT, agent, installer, systemd  # noqa: F401
+from tests.waiting import wait_until
 
 CRASH = "raise SystemExit('the new build crashed' + 20 * '\\nFound left-over process 642 (caddy)')"
 
@@ -108,3 +111,18 @@ def test_a_service_must_keep_running_after_it_joins(later):
     service = Mock(read_state=Mock(side_effect=[ServiceState("active", pid=1), later]))
     with pytest.raises(StartupError, match="exited after it joined"):
         readiness.require_stable(service, 60)
+
+
+@pytest.mark.extended
+def test_an_agent_that_hangs_in_its_shutdown_is_killed_before_the_fence_expires(host, monkeypatch):
+    ready = host.root / "ignores-sigterm"
+    hanging = f"import signal\nsignal.signal(signal.SIGTERM, signal.SIG_IGN)\nopen({str(ready)!r}, 'w')\n{SERVICE}"
+    host.stage("environments/env.hanging", hanging)
+    assert run("switch", "agent").exit_code == 0
+    wait_until(ready.exists)
+    old_pid, kill = host.systemd.pid(UNIT), Mock(wraps=os.kill)
+    monkeypatch.setattr("cloudless.cli.install.systemd.os", Mock(kill=kill))
+    monkeypatch.setattr(service_switch, "FENCED_STOP_S", 0.1)
+    new = host.stage("environments/env.new", SERVICE)
+    assert (run("switch", "agent", "15").exit_code, host.read_environment()) == (0, new)
+    kill.assert_called_once_with(old_pid, signal.SIGKILL)
