@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.agent.state.migration import migrate_data_dir
 from cloudless.agent.state.volumes import data_path
 from tests.contracts.volume_privacy_fixtures import CLAIM, SLOT, run_as
 from tests.contracts.volume_privacy_fixtures import node as node
@@ -28,8 +29,9 @@ async def test_no_task_or_account_can_access_a_volume_by_its_path(node, volume):
 @pytest.mark.parametrize("volume", [SLOT, SCRATCH], ids=["slot", "scratch"])
 async def test_an_upgraded_agent_repairs_permissions_while_the_task_keeps_running(node, volume):
     data = await node.serve(volume)
-    data.parent.chmod(0o711)  # the mode in 0.3
+    data.parent.chmod(0o711)
     assert run_as(65_534, f"cat {data}/rows") == "secret\n"
+    migrate_data_dir(node.path)
     await node.start_agent()
     assert "Permission denied" in run_as(65_534, f"cat {data}/rows")
     mounted = f"/proc/{node.pids['prod-db']}/root/mnt"

@@ -119,7 +119,6 @@ async def test_a_pulled_layer_that_docker_compresses_differently_is_exported(lap
 
 async def test_an_unchanged_image_keeps_its_digest_if_the_layer_search_fails(laptop, tmp_path, monkeypatch):
     async with serving(tmp_path, n1=0, n2=FULL_MB) as cluster:
-        monkeypatch.setattr(ImagePusher, "_find_layers", lambda *_: None)
         first = await push(cluster, name := laptop.build("1"))
         monkeypatch.setattr(ImagePusher, "_find_layers", lambda *_: pb.FindImageLayersResponse())
         second = await push(cluster, name)

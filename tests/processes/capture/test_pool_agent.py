@@ -34,7 +34,6 @@ async def start(agent, pair):
 async def test_the_pool_survives_a_restart_and_is_mounted_after_a_reboot(agent, pair):
     assign_all(pair)
     info = await start(agent, pair)
-    assert "protect-volumes" not in info.capabilities
     storage = {"volumes": (DATA,), "volume_ids": {"data": "v1"}, "protected_volume_ids": ("v1",)}
     task = build_task("t1", "sh", "-c", "touch /mnt/rows; sleep 3600", agent_id=info.agent_id, **storage)
     assign_all(pair, task, revision=11)

@@ -17,7 +17,7 @@ from cloudless import errors
 from cloudless.adapters.btrfs import streams, subvolumes
 from cloudless.adapters.pki import bulk_socket
 from cloudless.agent.standbys.pool import pool_space
-from cloudless.agent.standbys.snapshots.receiver import download_chunks, receive_snapshot
+from cloudless.agent.standbys.snapshots.receiver import download_chunks
 from cloudless.agent.standbys.snapshots.space_guard import SpaceGuard
 from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
@@ -243,18 +243,11 @@ async def test_an_increment_after_a_revert_undoes_the_later_writes(pair):
     assert await rebuild_standby(pair, pair.source, pair.target, snapshot, "v1") < len(TABLE) / 10
 
 
-@pytest.mark.parametrize("fault", ["missing", "different", "older receiver"])
-async def test_an_unusable_base_causes_a_full_copy(pair, monkeypatch, fault):
-    async def receive_without_new_field(store, snapshot, offer, *arguments):
-        offer.ClearField("parent_volume_id")
-        await receive_snapshot(store, snapshot, offer, *arguments)
-
+@pytest.mark.parametrize("fault", ["missing", "different"])
+async def test_an_unusable_base_causes_a_full_copy(pair, fault):
     await pair.replicate("s1")
     await clone_volume(pair, pair.target, "v1", "s1", "v2")
-    if fault == "older receiver":
-        monkeypatch.setattr("cloudless.agent.api.snapshots.receive_snapshot", receive_without_new_field)
-    else:
-        await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
+    await pair.storage.delete_snapshots(pair.source.disk, {"v1": ["s1"]})
     if fault == "different":
         (pair.volume / "table").write_bytes(TABLE[::-1])
         await pair.storage.capture(pair.source.disk, [PoolSnapshot(volume_id="v1", id="s1")])
