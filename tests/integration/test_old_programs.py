@@ -41,6 +41,12 @@ COMMAND_BREAKS = {
 }
 """The breaks that the changelog lists. Each release starts with empty sets."""
 FINDING_BREAKS = {"older-defaults", "defaults-left-out"}
+INTERNAL_FIELD_BREAKS = {
+    " cloudless.rpc.v1 messageType CoordinatorList field addresses is gone",
+    " cloudless.rpc.v1 messageType FindStoredLayersRequest field without_zstd is gone",
+    " cloudless.rpc.v1 messageType Welcome field coordinator_addresses is gone",
+}
+"""Fields between coordinators and agents that the release does not need. Their numbers are reserved."""
 UNDOCUMENTED_HTTP_BREAKS = {"./v1/coordinator.status 200.settings.founding_file is gone"}
 
 COORDINATOR, AGENT = "coordinator-1", "agent-1"
@@ -263,4 +269,4 @@ def test_every_http_path_parameter_and_schema_is_unchanged(released: Path) -> No
 def test_every_method_message_field_and_enum_value_is_unchanged(released: Path) -> None:
     before = ask_release(released, MESSAGES)
     assert len(before["cloudless.rpc.v1 messageType"]) > 100
-    assert_only(breaks_of_shape(before, ask_release(ROOT, MESSAGES)))
+    assert_only(breaks_of_shape(before, ask_release(ROOT, MESSAGES)), INTERNAL_FIELD_BREAKS)

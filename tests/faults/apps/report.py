@@ -63,7 +63,7 @@ such an upload, so the client skips that record. On one host, the cut can damage
 
 The row `upgrade` deploys RabbitMQ without `hostname` on the latest release. The upgrade and the next `up` must not
 restart it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on that release.
-`old-backups` recovers from the backups and the key of cloudless 0.12.
+Their recorded results started on 0.12. `old-backups` recovers from the backups and the key of cloudless 0.12.
 """
 
 

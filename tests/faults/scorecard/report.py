@@ -73,7 +73,8 @@ containers get the same share of the CPUs as each busy container, so requests ca
 
 In `reboot-all`, each host stays off for {BOOT_DELAY_S} s. Like a load balancer with a TCP health check, the visitor
 skips a host while its port 443 is closed. During an upgrade, no container may restart. `upgrade-interrupted` kills the
-client and its SSH connections during an installation, a coordinator's restart and an agent's restart.
+client and its SSH connections during an installation, a coordinator's restart and an agent's restart. The recorded
+results of these rows and of `python-removed` started on 0.11 or 0.12.
 
 In the `dns-` rows, the cluster manages a zone in Knot with a TTL of 30 s. The visitor knows only the host name, and
 always uses the oldest response that the TTL allows. `dns-power-cut` is otherwise the same as `power-cut`.
