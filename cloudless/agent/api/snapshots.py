@@ -81,6 +81,9 @@ class AgentSnapshots:
         snapshots = [_decode(message) for message in request.snapshots]
         return self._run(request.agent_id, lambda: self._groups.capture(snapshots, final=request.final), detach=True)
 
+    def CopyVolumes(self, request: pb.CopyVolumesRequest, context: Any) -> Progress:
+        raise NotImplementedError
+
     def CloneSnapshot(self, request: pb.CloneSnapshotRequest, context: Any) -> Progress:
         name = build_name(request.volume_id, request.snapshot_id)
         directory = codec.from_message(request.directory, HeldVolume)

@@ -159,6 +159,7 @@ COMPLETE_RECOVERY: Method[recovery_pb2.CompleteRecoveryRequest, recovery_pb2.Com
 RESUME_AUTOMATION: Method[recovery_pb2.ResumeAutomationRequest, recovery_pb2.ResumeAutomationResponse] = Method("RecoveryService/ResumeAutomation", "recovery")
 LIST_RELEASES: Method[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Method("ReleaseService/ListReleases", "release")
 RESTORE_RELEASE: Method[release_pb2.RestoreReleaseRequest, release_pb2.RestoreReleaseResponse] = Method("ReleaseService/RestoreRelease", "release", attempt_s=10.0)
+RESTORE_RELEASE_WITH_DATA: Method[release_pb2.RestoreReleaseRequest, release_pb2.RestoreReleaseResponse] = Method("ReleaseService/RestoreReleaseWithData", "release", attempt_s=25.0)
 DELETE_RELEASES: Method[release_pb2.DeleteReleasesRequest, release_pb2.DeleteReleasesResponse] = Method("ReleaseService/DeleteReleases", "release")
 LIST_REQUESTS: Method[request_log_pb2.ListRequestsRequest, request_log_pb2.ListRequestsResponse] = Method("RequestLogService/ListRequests", "request_log", attempt_s=30.0)
 START_RUN: Method[run_pb2.StartRunRequest, run_pb2.StartRunResponse] = Method("RunService/StartRun", "run")

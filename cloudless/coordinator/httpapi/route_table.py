@@ -96,6 +96,7 @@ TABLE: tuple[Path, ...] = (
     Path("GET", "/projects/{namespace}/protection", "ProjectProtectionService/CheckProtection"),
     Path("GET", "/releases/{namespace}", "ReleaseService/ListReleases"),
     Path("POST", "/releases/{namespace}/restore", "ReleaseService/RestoreRelease"),
+    Path("POST", "/releases/{namespace}/restore-with-data", "ReleaseService/RestoreReleaseWithData"),
     Path("DELETE", "/releases/{namespace}", "ReleaseService/DeleteReleases"),
     Path("GET", "/requests", "RequestLogService/ListRequests"),
     Path("POST", "/workloads/{namespace}/{name}/runs", "RunService/StartRun"),

@@ -56,6 +56,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ProjectProtectionService/CheckProtection": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/ListReleases": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/RestoreRelease": "FIELD_OR_DEFAULT",
+    "cloudless.rpc.v1.ReleaseService/RestoreReleaseWithData": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ReleaseService/DeleteReleases": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.RequestLogService/ListRequests": "REQUEST_LOG",
     "cloudless.rpc.v1.RunService/StartRun": "FIELD_OR_DEFAULT",

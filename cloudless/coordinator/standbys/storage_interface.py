@@ -1,4 +1,4 @@
-"""The operations on the Btrfs pools of nodes that coordinators use for protected volumes.
+"""The operations on the snapshots of volumes that coordinators request from agents.
 
 All operations are idempotent, return only after their result is on disk, and raise `CloudlessError`. A snapshot is
 immutable. On every node, it is identified by the ID of the directory that it was taken from and by a snapshot ID.
@@ -36,6 +36,23 @@ class PoolSnapshot:
     """The time since the capture. It is listed only by the agent process that has captured the snapshot."""
     is_current: bool = field(default=False, compare=False)
     """Whether the snapshot contains every write that its volume had when the list was requested."""
+    is_omitted: bool = field(default=False, compare=False)
+    """Whether a copy has no data, and only records the moment for `is_current`."""
+    size_bytes: int = field(default=0, compare=False)
+    """The size of a copy."""
+
+
+@dataclass(frozen=True, slots=True)
+class CopyOrder:
+    """The request for one copy.
+
+    `base_id` is an earlier copy of the same directory, which is updated in place and thereby ceases to exist. It may be
+    missing. With `may_omit`, the agent leaves out a volume that has no database and is too large to copy in time.
+    """
+
+    snapshot: PoolSnapshot
+    base_id: str = ""
+    may_omit: bool = False
 
 
 class StandbyStorage(Protocol):
@@ -46,6 +63,12 @@ class StandbyStorage(Protocol):
 
     async def capture(self, disk: Disk, snapshots: Sequence[PoolSnapshot], *, final: bool = False) -> None:
         """Take snapshots of several volumes at one instant. A `final` capture fails while a task uses a volume."""
+
+    async def copy(self, disk: Disk, orders: Sequence[CopyOrder], *, dry_run: bool = False) -> Sequence[PoolSnapshot]:
+        """Take undo snapshots of several volumes at one instant by copying them, and return the snapshots.
+
+        A dry run changes nothing. It reports which volumes would be omitted, and fails if the others would not fit.
+        """
 
     async def transfer(
         self,
@@ -64,7 +87,10 @@ class StandbyStorage(Protocol):
         """
 
     async def clone(self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume) -> None:
-        """Create a new, writable volume directory from a snapshot. The node then reports the directory."""
+        """Create a new, writable volume directory from a snapshot. The node then reports the directory.
+
+        A copy, for which `directory.pooled` is false, becomes the directory and ceases to exist as a snapshot.
+        """
 
     async def clone_and_replay(
         self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume, stream: WalStream

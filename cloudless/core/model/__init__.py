@@ -114,6 +114,13 @@ from cloudless.core.model.start_order import StartAfter, StartCondition
 from cloudless.core.model.storage.artifact import ArtifactHolder, ArtifactKind, ArtifactRecord, ArtifactVersion
 from cloudless.core.model.storage.backup import BackupSettings, BackupStatus, StateBackupStatus
 from cloudless.core.model.storage.data_upgrade import DatabaseVersion, DataUpgrade, OtherVersion
+from cloudless.core.model.storage.restore_point import (
+    DataRollback,
+    DataRollbackPhase,
+    PointBaseline,
+    PointState,
+    RestorePoint,
+)
 from cloudless.core.model.storage.standby import (
     FailoverMode,
     RetiredStandby,
@@ -220,6 +227,8 @@ __all__ = [
     "ConsoleSession",
     "ContainerSettings",
     "CoordinatorRecord",
+    "DataRollback",
+    "DataRollbackPhase",
     "DataUpgrade",
     "DatabaseImage",
     "DatabaseVersion",
@@ -269,6 +278,8 @@ __all__ = [
     "OwnCertificate",
     "PageBaseline",
     "Placement",
+    "PointBaseline",
+    "PointState",
     "Port",
     "PortProtocol",
     "PreDeployStep",
@@ -297,6 +308,7 @@ __all__ = [
     "RestartCondition",
     "RestartPolicy",
     "RestorePhase",
+    "RestorePoint",
     "RestoreSource",
     "RetiredStandby",
     "RevisionRecord",

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
+from cloudless.core.model.storage.restore_point import DataRollback, RestorePoint
 from cloudless.core.model.unknown_fields import Evolving, Record
 from cloudless.core.model.workload import WorkloadRecord
 
@@ -127,6 +128,7 @@ class ReleaseSummary(Evolving):
     the workloads that had an image volume when the status was recorded, because a spec does not mention that volume.
     An automatic rollback has the same `auto_rollback` as the release that it replaces.
     `failed_workload` is the workload that `reason` refers to, if the release has failed.
+    `restored_point_number` is the release whose `restore_point` a rollback has restored, or 0 if it restored only code.
     """
 
     number: int
@@ -141,6 +143,8 @@ class ReleaseSummary(Evolving):
     auto_rollback: AutoRollback | None = None
     failed_workload: str | None = None
     source: ReleaseSource | None = None
+    restore_point: RestorePoint | None = None
+    restored_point_number: int = 0
 
     @property
     def is_monitored(self) -> bool:
@@ -173,7 +177,8 @@ class ComposeProjectRecord(Record):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
     Every release sets `safe_releases`, which only coordinators of version 0.14 read, as the default for `safeReleases`.
-    `kept_releases` is the number of releases that keep their images, or 0 for all.
+    `kept_releases` is the number of releases that keep their images, or 0 for all. `data_rollback` is the latest request
+    to restore code and data together.
     """
 
     namespace: str
@@ -182,6 +187,7 @@ class ComposeProjectRecord(Record):
     safe_releases: bool = False
     pulled_tags: tuple[PulledTag, ...] = ()
     kept_releases: int = 0
+    data_rollback: DataRollback | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

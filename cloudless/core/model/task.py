@@ -26,6 +26,8 @@ from cloudless.core.model.storage.volume import Volume
 from cloudless.core.model.unknown_fields import Evolving, Record
 from cloudless.core.model.workload import ExecutorKind, ImagePullPolicy, KillMode, RestartPolicy
 
+NEVER_ACCESSED = "0"
+
 
 class Desired(Enum):
     """The desired state of a task, as set by the leader. It can change from RUNNING to STOPPED, but never back."""
@@ -264,6 +266,11 @@ class TaskObserved(Record):
     lists the files that a pushed folder did not replace.
     `down_since_ms` is when the task stopped being ready in any attempt, or 0 if it is ready or has never been ready.
     `hostname` is the host name of the replica's latest container.
+
+    `was_ready` is set before the task can first receive a request as a ready task, and stays set. `access_mark` shows
+    whether users have accessed the task with `exec`, `cp` or a port forward. It is `NEVER_ACCESSED` if the agent's
+    process has accepted the task and no user has, and "" while that is unknown or a session is open. Any other value is
+    opaque, and changes with each session and with each restart of the agent.
     """
 
     task_id: str
@@ -296,6 +303,8 @@ class TaskObserved(Record):
     down_since_ms: int = 0
     hostname: str = ""
     baseline: PageBaseline | None = None
+    was_ready: bool = False
+    access_mark: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

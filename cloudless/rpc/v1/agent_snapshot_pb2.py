@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import agent_backup_pb2 as cloudless_dot_rpc_dot_v1_dot_ag
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/rpc/v1/agent_snapshot.proto\x12\x10\x63loudless.rpc.v1\x1a#cloudless/rpc/v1/agent_backup.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\x98\x01\n\x0cPoolSnapshot\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x03 \x01(\x03\x12\x0c\n\x04undo\x18\x04 \x01(\x08\x12\r\n\x05label\x18\x05 \x01(\t\x12\x14\n\x06\x61ge_ms\x18\xa4\x08 \x01(\x03H\x00\x88\x01\x01\x12\x13\n\nis_current\x18\xa4\r \x01(\x08\x42\t\n\x07_age_ms\"e\n\x0cPoolProgress\x12\x14\n\x0c\x63opied_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04\x64one\x18\x02 \x01(\x08\x12\x1a\n\x11replayed_until_ms\x18\xec\x0e \x01(\x03\x12\x15\n\x0creplay_error\x18\xed\x0e \x01(\t\"J\n\x14\x43onvertVolumeRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"m\n\x17\x43\x61ptureSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x31\n\tsnapshots\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"\xe5\x01\n\x14\x43loneSnapshotRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12/\n\tdirectory\x18\x04 \x01(\x0b\x32\x1c.cloudless.rpc.v1.HeldVolume\x12\x17\n\x0fis_other_volume\x18\x05 \x01(\x08\x12\x16\n\rwal_stream_id\x18\xec\x0e \x01(\t\x12\x31\n\twal_image\x18\xed\x0e \x01(\x0b\x32\x1d.cloudless.rpc.v1.ImageAccess\"J\n\x18ListPoolSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x1c\n\x13\x63ompared_volume_ids\x18\xa4\r \x03(\t\"g\n\x19ListPoolSnapshotsResponse\x12\x31\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12\x17\n\x0eis_downloading\x18\x88\x0e \x01(\x08\"a\n\x1a\x44\x65letePoolSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x31\n\tsnapshots\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\"\x96\x01\n\x14OfferSnapshotRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12\x14\n\x0c\x65xisting_ids\x18\x04 \x03(\t\x12\x16\n\x0etarget_node_id\x18\x05 \x01(\t\x12\x16\n\x0e\x62\x61se_volume_id\x18\x06 \x01(\t\"K\n\rSnapshotOffer\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\tparent_id\x18\x02 \x01(\t\x12\x18\n\x10parent_volume_id\x18\x03 \x01(\t\":\n\x13SendSnapshotRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x14\n\x0c\x61llow_socket\x18\x02 \x01(\x08\"p\n\rSnapshotChunk\x12\x0e\n\x04\x64\x61ta\x18\x01 \x01(\x0cH\x00\x12\x15\n\x0btotal_bytes\x18\x02 \x01(\x03H\x00\x12\x15\n\x0bsocket_port\x18\x03 \x01(\x05H\x00\x12\x19\n\x0fsocket_accepted\x18\x04 \x01(\x08H\x00\x42\x06\n\x04\x62ody\"\xc1\x02\n\x16ReceiveSnapshotRequest\x12?\n\x05start\x18\x01 \x01(\x0b\x32..cloudless.rpc.v1.ReceiveSnapshotRequest.StartH\x00\x12\x30\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.SnapshotChunkH\x00\x1a\xab\x01\n\x05Start\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x30\n\x08snapshot\x18\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12.\n\x05offer\x18\x03 \x01(\x0b\x32\x1f.cloudless.rpc.v1.SnapshotOffer\x12\x16\n\x0esource_node_id\x18\x04 \x01(\t\x12\x16\n\x0esource_address\x18\x05 \x01(\tB\x06\n\x04\x62ody2\x97\x06\n\x14\x41gentSnapshotService\x12Y\n\rConvertVolume\x12&.cloudless.rpc.v1.ConvertVolumeRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12_\n\x10\x43\x61ptureSnapshots\x12).cloudless.rpc.v1.CaptureSnapshotsRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12Y\n\rCloneSnapshot\x12&.cloudless.rpc.v1.CloneSnapshotRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12l\n\x11ListPoolSnapshots\x12*.cloudless.rpc.v1.ListPoolSnapshotsRequest\x1a+.cloudless.rpc.v1.ListPoolSnapshotsResponse\x12\x65\n\x13\x44\x65letePoolSnapshots\x12,.cloudless.rpc.v1.DeletePoolSnapshotsRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12X\n\rOfferSnapshot\x12&.cloudless.rpc.v1.OfferSnapshotRequest\x1a\x1f.cloudless.rpc.v1.SnapshotOffer\x12X\n\x0cSendSnapshot\x12%.cloudless.rpc.v1.SendSnapshotRequest\x1a\x1f.cloudless.rpc.v1.SnapshotChunk0\x01\x12_\n\x0fReceiveSnapshot\x12(.cloudless.rpc.v1.ReceiveSnapshotRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%cloudless/rpc/v1/agent_snapshot.proto\x12\x10\x63loudless.rpc.v1\x1a#cloudless/rpc/v1/agent_backup.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xc2\x01\n\x0cPoolSnapshot\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x03 \x01(\x03\x12\x0c\n\x04undo\x18\x04 \x01(\x08\x12\r\n\x05label\x18\x05 \x01(\t\x12\x14\n\x06\x61ge_ms\x18\xa4\x08 \x01(\x03H\x00\x88\x01\x01\x12\x13\n\nis_current\x18\xa4\r \x01(\x08\x12\x13\n\nis_omitted\x18\xe0\x12 \x01(\x08\x12\x13\n\nsize_bytes\x18\xe1\x12 \x01(\x03\x42\t\n\x07_age_ms\"\x99\x01\n\x0cPoolProgress\x12\x14\n\x0c\x63opied_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04\x64one\x18\x02 \x01(\x08\x12\x1a\n\x11replayed_until_ms\x18\xec\x0e \x01(\x03\x12\x15\n\x0creplay_error\x18\xed\x0e \x01(\t\x12\x32\n\tsnapshots\x18\xe0\x12 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\"J\n\x14\x43onvertVolumeRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"m\n\x17\x43\x61ptureSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x31\n\tsnapshots\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"`\n\tCopyOrder\x12\x30\n\x08snapshot\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12\x0f\n\x07\x62\x61se_id\x18\x02 \x01(\t\x12\x10\n\x08may_omit\x18\x03 \x01(\x08\"d\n\x12\x43opyVolumesRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12+\n\x06orders\x18\x02 \x03(\x0b\x32\x1b.cloudless.rpc.v1.CopyOrder\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"\xe5\x01\n\x14\x43loneSnapshotRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12/\n\tdirectory\x18\x04 \x01(\x0b\x32\x1c.cloudless.rpc.v1.HeldVolume\x12\x17\n\x0fis_other_volume\x18\x05 \x01(\x08\x12\x16\n\rwal_stream_id\x18\xec\x0e \x01(\t\x12\x31\n\twal_image\x18\xed\x0e \x01(\x0b\x32\x1d.cloudless.rpc.v1.ImageAccess\"J\n\x18ListPoolSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x1c\n\x13\x63ompared_volume_ids\x18\xa4\r \x03(\t\"g\n\x19ListPoolSnapshotsResponse\x12\x31\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12\x17\n\x0eis_downloading\x18\x88\x0e \x01(\x08\"a\n\x1a\x44\x65letePoolSnapshotsRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x31\n\tsnapshots\x18\x02 \x03(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\"\x96\x01\n\x14OfferSnapshotRequest\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x11\n\tvolume_id\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\t\x12\x14\n\x0c\x65xisting_ids\x18\x04 \x03(\t\x12\x16\n\x0etarget_node_id\x18\x05 \x01(\t\x12\x16\n\x0e\x62\x61se_volume_id\x18\x06 \x01(\t\"K\n\rSnapshotOffer\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\tparent_id\x18\x02 \x01(\t\x12\x18\n\x10parent_volume_id\x18\x03 \x01(\t\":\n\x13SendSnapshotRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x14\n\x0c\x61llow_socket\x18\x02 \x01(\x08\"p\n\rSnapshotChunk\x12\x0e\n\x04\x64\x61ta\x18\x01 \x01(\x0cH\x00\x12\x15\n\x0btotal_bytes\x18\x02 \x01(\x03H\x00\x12\x15\n\x0bsocket_port\x18\x03 \x01(\x05H\x00\x12\x19\n\x0fsocket_accepted\x18\x04 \x01(\x08H\x00\x42\x06\n\x04\x62ody\"\xc1\x02\n\x16ReceiveSnapshotRequest\x12?\n\x05start\x18\x01 \x01(\x0b\x32..cloudless.rpc.v1.ReceiveSnapshotRequest.StartH\x00\x12\x30\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x1f.cloudless.rpc.v1.SnapshotChunkH\x00\x1a\xab\x01\n\x05Start\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x30\n\x08snapshot\x18\x02 \x01(\x0b\x32\x1e.cloudless.rpc.v1.PoolSnapshot\x12.\n\x05offer\x18\x03 \x01(\x0b\x32\x1f.cloudless.rpc.v1.SnapshotOffer\x12\x16\n\x0esource_node_id\x18\x04 \x01(\t\x12\x16\n\x0esource_address\x18\x05 \x01(\tB\x06\n\x04\x62ody2\xee\x06\n\x14\x41gentSnapshotService\x12Y\n\rConvertVolume\x12&.cloudless.rpc.v1.ConvertVolumeRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12_\n\x10\x43\x61ptureSnapshots\x12).cloudless.rpc.v1.CaptureSnapshotsRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12U\n\x0b\x43opyVolumes\x12$.cloudless.rpc.v1.CopyVolumesRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12Y\n\rCloneSnapshot\x12&.cloudless.rpc.v1.CloneSnapshotRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12l\n\x11ListPoolSnapshots\x12*.cloudless.rpc.v1.ListPoolSnapshotsRequest\x1a+.cloudless.rpc.v1.ListPoolSnapshotsResponse\x12\x65\n\x13\x44\x65letePoolSnapshots\x12,.cloudless.rpc.v1.DeletePoolSnapshotsRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress0\x01\x12X\n\rOfferSnapshot\x12&.cloudless.rpc.v1.OfferSnapshotRequest\x1a\x1f.cloudless.rpc.v1.SnapshotOffer\x12X\n\x0cSendSnapshot\x12%.cloudless.rpc.v1.SendSnapshotRequest\x1a\x1f.cloudless.rpc.v1.SnapshotChunk0\x01\x12_\n\x0fReceiveSnapshot\x12(.cloudless.rpc.v1.ReceiveSnapshotRequest\x1a\x1e.cloudless.rpc.v1.PoolProgress(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,33 +34,37 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.agent_snap
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_POOLSNAPSHOT']._serialized_start=129
-  _globals['_POOLSNAPSHOT']._serialized_end=281
-  _globals['_POOLPROGRESS']._serialized_start=283
-  _globals['_POOLPROGRESS']._serialized_end=384
-  _globals['_CONVERTVOLUMEREQUEST']._serialized_start=386
-  _globals['_CONVERTVOLUMEREQUEST']._serialized_end=460
-  _globals['_CAPTURESNAPSHOTSREQUEST']._serialized_start=462
-  _globals['_CAPTURESNAPSHOTSREQUEST']._serialized_end=571
-  _globals['_CLONESNAPSHOTREQUEST']._serialized_start=574
-  _globals['_CLONESNAPSHOTREQUEST']._serialized_end=803
-  _globals['_LISTPOOLSNAPSHOTSREQUEST']._serialized_start=805
-  _globals['_LISTPOOLSNAPSHOTSREQUEST']._serialized_end=879
-  _globals['_LISTPOOLSNAPSHOTSRESPONSE']._serialized_start=881
-  _globals['_LISTPOOLSNAPSHOTSRESPONSE']._serialized_end=984
-  _globals['_DELETEPOOLSNAPSHOTSREQUEST']._serialized_start=986
-  _globals['_DELETEPOOLSNAPSHOTSREQUEST']._serialized_end=1083
-  _globals['_OFFERSNAPSHOTREQUEST']._serialized_start=1086
-  _globals['_OFFERSNAPSHOTREQUEST']._serialized_end=1236
-  _globals['_SNAPSHOTOFFER']._serialized_start=1238
-  _globals['_SNAPSHOTOFFER']._serialized_end=1313
-  _globals['_SENDSNAPSHOTREQUEST']._serialized_start=1315
-  _globals['_SENDSNAPSHOTREQUEST']._serialized_end=1373
-  _globals['_SNAPSHOTCHUNK']._serialized_start=1375
-  _globals['_SNAPSHOTCHUNK']._serialized_end=1487
-  _globals['_RECEIVESNAPSHOTREQUEST']._serialized_start=1490
-  _globals['_RECEIVESNAPSHOTREQUEST']._serialized_end=1811
-  _globals['_RECEIVESNAPSHOTREQUEST_START']._serialized_start=1632
-  _globals['_RECEIVESNAPSHOTREQUEST_START']._serialized_end=1803
-  _globals['_AGENTSNAPSHOTSERVICE']._serialized_start=1814
-  _globals['_AGENTSNAPSHOTSERVICE']._serialized_end=2605
+  _globals['_POOLSNAPSHOT']._serialized_end=323
+  _globals['_POOLPROGRESS']._serialized_start=326
+  _globals['_POOLPROGRESS']._serialized_end=479
+  _globals['_CONVERTVOLUMEREQUEST']._serialized_start=481
+  _globals['_CONVERTVOLUMEREQUEST']._serialized_end=555
+  _globals['_CAPTURESNAPSHOTSREQUEST']._serialized_start=557
+  _globals['_CAPTURESNAPSHOTSREQUEST']._serialized_end=666
+  _globals['_COPYORDER']._serialized_start=668
+  _globals['_COPYORDER']._serialized_end=764
+  _globals['_COPYVOLUMESREQUEST']._serialized_start=766
+  _globals['_COPYVOLUMESREQUEST']._serialized_end=866
+  _globals['_CLONESNAPSHOTREQUEST']._serialized_start=869
+  _globals['_CLONESNAPSHOTREQUEST']._serialized_end=1098
+  _globals['_LISTPOOLSNAPSHOTSREQUEST']._serialized_start=1100
+  _globals['_LISTPOOLSNAPSHOTSREQUEST']._serialized_end=1174
+  _globals['_LISTPOOLSNAPSHOTSRESPONSE']._serialized_start=1176
+  _globals['_LISTPOOLSNAPSHOTSRESPONSE']._serialized_end=1279
+  _globals['_DELETEPOOLSNAPSHOTSREQUEST']._serialized_start=1281
+  _globals['_DELETEPOOLSNAPSHOTSREQUEST']._serialized_end=1378
+  _globals['_OFFERSNAPSHOTREQUEST']._serialized_start=1381
+  _globals['_OFFERSNAPSHOTREQUEST']._serialized_end=1531
+  _globals['_SNAPSHOTOFFER']._serialized_start=1533
+  _globals['_SNAPSHOTOFFER']._serialized_end=1608
+  _globals['_SENDSNAPSHOTREQUEST']._serialized_start=1610
+  _globals['_SENDSNAPSHOTREQUEST']._serialized_end=1668
+  _globals['_SNAPSHOTCHUNK']._serialized_start=1670
+  _globals['_SNAPSHOTCHUNK']._serialized_end=1782
+  _globals['_RECEIVESNAPSHOTREQUEST']._serialized_start=1785
+  _globals['_RECEIVESNAPSHOTREQUEST']._serialized_end=2106
+  _globals['_RECEIVESNAPSHOTREQUEST_START']._serialized_start=1927
+  _globals['_RECEIVESNAPSHOTREQUEST_START']._serialized_end=2098
+  _globals['_AGENTSNAPSHOTSERVICE']._serialized_start=2109
+  _globals['_AGENTSNAPSHOTSERVICE']._serialized_end=2987
 # @@protoc_insertion_point(module_scope)

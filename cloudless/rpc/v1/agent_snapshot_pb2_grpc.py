@@ -47,6 +47,11 @@ class AgentSnapshotServiceStub:
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CaptureSnapshotsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.FromString,
                 _registered_method=True)
+        self.CopyVolumes = channel.unary_stream(
+                '/cloudless.rpc.v1.AgentSnapshotService/CopyVolumes',
+                request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CopyVolumesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.FromString,
+                _registered_method=True)
         self.CloneSnapshot = channel.unary_stream(
                 '/cloudless.rpc.v1.AgentSnapshotService/CloneSnapshot',
                 request_serializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CloneSnapshotRequest.SerializeToString,
@@ -94,6 +99,13 @@ class AgentSnapshotServiceServicer:
 
     def CaptureSnapshots(self, request, context):
         """Take snapshots of several volumes at one instant.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CopyVolumes(self, request, context):
+        """Take undo snapshots of several volumes at one instant by copying them, which needs no pool.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -153,6 +165,11 @@ def add_AgentSnapshotServiceServicer_to_server(servicer, server):
             'CaptureSnapshots': grpc.unary_stream_rpc_method_handler(
                     servicer.CaptureSnapshots,
                     request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CaptureSnapshotsRequest.FromString,
+                    response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.SerializeToString,
+            ),
+            'CopyVolumes': grpc.unary_stream_rpc_method_handler(
+                    servicer.CopyVolumes,
+                    request_deserializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CopyVolumesRequest.FromString,
                     response_serializer=cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.SerializeToString,
             ),
             'CloneSnapshot': grpc.unary_stream_rpc_method_handler(
@@ -242,6 +259,33 @@ class AgentSnapshotService:
             target,
             '/cloudless.rpc.v1.AgentSnapshotService/CaptureSnapshots',
             cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CaptureSnapshotsRequest.SerializeToString,
+            cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CopyVolumes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.rpc.v1.AgentSnapshotService/CopyVolumes',
+            cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.CopyVolumesRequest.SerializeToString,
             cloudless_dot_rpc_dot_v1_dot_agent__snapshot__pb2.PoolProgress.FromString,
             options,
             channel_credentials,

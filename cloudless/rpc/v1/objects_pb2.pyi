@@ -504,6 +504,72 @@ RELEASE_STATUS_INTERRUPTED: ReleaseStatus.ValueType  # 4
 """The release was replaced or removed while it was deploying."""
 Global___ReleaseStatus: _TypeAlias = ReleaseStatus  # noqa: Y015
 
+class _PointState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PointStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PointState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    POINT_STATE_UNSPECIFIED: _PointState.ValueType  # 0
+    POINT_STATE_PENDING: _PointState.ValueType  # 1
+    """Default. The release waits for the snapshots."""
+    POINT_STATE_TAKEN: _PointState.ValueType  # 2
+    """The snapshots exist, unless they have since been deleted."""
+    POINT_STATE_REFRESHING: _PointState.ValueType  # 3
+    """The old version has stopped, and the snapshots are being updated before the new version starts."""
+    POINT_STATE_FAILED: _PointState.ValueType  # 4
+    """There is no restore point."""
+
+class PointState(_PointState, metaclass=_PointStateEnumTypeWrapper): ...
+
+POINT_STATE_UNSPECIFIED: PointState.ValueType  # 0
+POINT_STATE_PENDING: PointState.ValueType  # 1
+"""Default. The release waits for the snapshots."""
+POINT_STATE_TAKEN: PointState.ValueType  # 2
+"""The snapshots exist, unless they have since been deleted."""
+POINT_STATE_REFRESHING: PointState.ValueType  # 3
+"""The old version has stopped, and the snapshots are being updated before the new version starts."""
+POINT_STATE_FAILED: PointState.ValueType  # 4
+"""There is no restore point."""
+Global___PointState: _TypeAlias = PointState  # noqa: Y015
+
+class _DataRollbackPhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _DataRollbackPhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_DataRollbackPhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    DATA_ROLLBACK_PHASE_UNSPECIFIED: _DataRollbackPhase.ValueType  # 0
+    DATA_ROLLBACK_PHASE_PREPARING: _DataRollbackPhase.ValueType  # 1
+    """Default. Agents turn the snapshots into directories."""
+    DATA_ROLLBACK_PHASE_DRAINING: _DataRollbackPhase.ValueType  # 2
+    """The clients of the data stop, and the proxies hold their requests."""
+    DATA_ROLLBACK_PHASE_STOPPING: _DataRollbackPhase.ValueType  # 3
+    """The databases stop."""
+    DATA_ROLLBACK_PHASE_STARTING: _DataRollbackPhase.ValueType  # 4
+    """Code and data have been restored, and services wait for their dependencies."""
+    DATA_ROLLBACK_PHASE_COMPLETED: _DataRollbackPhase.ValueType  # 5
+    """All services may run."""
+    DATA_ROLLBACK_PHASE_FAILED: _DataRollbackPhase.ValueType  # 6
+    """Neither code nor data has changed."""
+
+class DataRollbackPhase(_DataRollbackPhase, metaclass=_DataRollbackPhaseEnumTypeWrapper): ...
+
+DATA_ROLLBACK_PHASE_UNSPECIFIED: DataRollbackPhase.ValueType  # 0
+DATA_ROLLBACK_PHASE_PREPARING: DataRollbackPhase.ValueType  # 1
+"""Default. Agents turn the snapshots into directories."""
+DATA_ROLLBACK_PHASE_DRAINING: DataRollbackPhase.ValueType  # 2
+"""The clients of the data stop, and the proxies hold their requests."""
+DATA_ROLLBACK_PHASE_STOPPING: DataRollbackPhase.ValueType  # 3
+"""The databases stop."""
+DATA_ROLLBACK_PHASE_STARTING: DataRollbackPhase.ValueType  # 4
+"""Code and data have been restored, and services wait for their dependencies."""
+DATA_ROLLBACK_PHASE_COMPLETED: DataRollbackPhase.ValueType  # 5
+"""All services may run."""
+DATA_ROLLBACK_PHASE_FAILED: DataRollbackPhase.ValueType  # 6
+"""Neither code nor data has changed."""
+Global___DataRollbackPhase: _TypeAlias = DataRollbackPhase  # noqa: Y015
+
 class _AutoRollbackState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -2446,7 +2512,7 @@ Global___RetiredStandby: _TypeAlias = RetiredStandby  # noqa: Y015
 
 @_typing.final
 class VolumeSwitch(_message.Message):
-    """A conversion, failover or revert of a protected volume."""
+    """A conversion, failover or revert of a volume."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2464,6 +2530,7 @@ class VolumeSwitch(_message.Message):
     CONFIRMED_FIELD_NUMBER: _builtins.int
     WAL_STREAM_ID_FIELD_NUMBER: _builtins.int
     REPLAY_ERROR_FIELD_NUMBER: _builtins.int
+    WITH_RELEASE_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. Volumes with the same value switch together."""
     kind: Global___SwitchKind.ValueType
@@ -2483,6 +2550,8 @@ class VolumeSwitch(_message.Message):
     wal_stream_id: _builtins.str
     """The log that a failover has yet to replay."""
     replay_error: _builtins.str
+    with_release: _builtins.bool
+    """Whether the revert is part of a rollback with data."""
     def __init__(
         self,
         *,
@@ -2500,10 +2569,11 @@ class VolumeSwitch(_message.Message):
         confirmed: _builtins.bool = ...,
         wal_stream_id: _builtins.str = ...,
         replay_error: _builtins.str = ...,
+        with_release: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "confirmed", b"confirmed", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "replay_error", b"replay_error", "snapshot_id", b"snapshot_id", "wal_stream_id", b"wal_stream_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "automatic", b"automatic", "captured_at_ms", b"captured_at_ms", "confirmed", b"confirmed", "id", b"id", "kind", b"kind", "message", b"message", "node_id", b"node_id", "order", b"order", "ordered_at_ms", b"ordered_at_ms", "phase", b"phase", "replay_error", b"replay_error", "snapshot_id", b"snapshot_id", "wal_stream_id", b"wal_stream_id", "with_release", b"with_release"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3426,7 +3496,7 @@ Global___VolumeMove: _TypeAlias = VolumeMove  # noqa: Y015
 
 @_typing.final
 class UndoSnapshot(_message.Message):
-    """A snapshot of a protected volume that was taken before a release."""
+    """A snapshot of a volume that was taken before a release."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3435,6 +3505,10 @@ class UndoSnapshot(_message.Message):
     SOURCE_ID_FIELD_NUMBER: _builtins.int
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
     LABEL_FIELD_NUMBER: _builtins.int
+    DIRECTORY_ID_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    IS_OMITTED_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Identifies the snapshot for users. Later snapshots of a volume have higher numbers."""
     id: _builtins.str
@@ -3444,6 +3518,13 @@ class UndoSnapshot(_message.Message):
     captured_at_ms: _builtins.int
     label: _builtins.str
     """Describes the release."""
+    directory_id: _builtins.str
+    """Set if the snapshot is a full copy. It is the directory that a revert switches to."""
+    size_bytes: _builtins.int
+    expires_at_ms: _builtins.int
+    """When the data of a failed release is deleted, or 0."""
+    is_omitted: _builtins.bool
+    """The volume was too large to copy, so it cannot be reverted to this snapshot."""
     def __init__(
         self,
         *,
@@ -3452,10 +3533,14 @@ class UndoSnapshot(_message.Message):
         source_id: _builtins.str = ...,
         captured_at_ms: _builtins.int = ...,
         label: _builtins.str = ...,
+        directory_id: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        expires_at_ms: _builtins.int = ...,
+        is_omitted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "id", b"id", "label", b"label", "number", b"number", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "directory_id", b"directory_id", "expires_at_ms", b"expires_at_ms", "id", b"id", "is_omitted", b"is_omitted", "label", b"label", "number", b"number", "size_bytes", b"size_bytes", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5004,6 +5089,189 @@ class ServiceChange(_message.Message):
 Global___ServiceChange: _TypeAlias = ServiceChange  # noqa: Y015
 
 @_typing.final
+class PointBaseline(_message.Message):
+    """The store revision at which no client of the data was running, and the `access_mark` of each running task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class AccessMarksEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    REVISION_FIELD_NUMBER: _builtins.int
+    ACCESS_MARKS_FIELD_NUMBER: _builtins.int
+    revision: _builtins.int
+    @_builtins.property
+    def access_marks(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        revision: _builtins.int = ...,
+        access_marks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_marks", b"access_marks", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PointBaseline: _TypeAlias = PointBaseline  # noqa: Y015
+
+@_typing.final
+class RestorePoint(_message.Message):
+    """The data of a project just before a release."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    OMITTED_FIELD_NUMBER: _builtins.int
+    HOST_PATHS_FIELD_NUMBER: _builtins.int
+    IS_REQUIRED_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    BASELINE_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
+    HAS_STARTED_FIELD_NUMBER: _builtins.int
+    state: Global___PointState.ValueType
+    is_required: _builtins.bool
+    """Whether the release does not start without the point."""
+    snapshot_id: _builtins.str
+    """The ID of the undo snapshot of each volume."""
+    captured_at_ms: _builtins.int
+    error: _builtins.str
+    """Why there is no restore point."""
+    obstacle: _builtins.str
+    """Why the data is not reverted automatically."""
+    has_started: _builtins.bool
+    """Whether a task that may migrate has started. It is recorded if the release fails or is replaced."""
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The workloads that may migrate the data."""
+
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes that the point contains."""
+
+    @_builtins.property
+    def omitted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes that have no database and were too large to copy."""
+
+    @_builtins.property
+    def host_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The writable host paths and network drives, which no point contains."""
+
+    @_builtins.property
+    def baseline(self) -> Global___PointBaseline:
+        """Set while an automatic revert may still be lossless."""
+
+    def __init__(
+        self,
+        *,
+        state: Global___PointState.ValueType = ...,
+        workloads: _abc.Iterable[_builtins.str] | None = ...,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
+        omitted: _abc.Iterable[_builtins.str] | None = ...,
+        host_paths: _abc.Iterable[_builtins.str] | None = ...,
+        is_required: _builtins.bool = ...,
+        snapshot_id: _builtins.str = ...,
+        captured_at_ms: _builtins.int = ...,
+        error: _builtins.str = ...,
+        baseline: Global___PointBaseline | None = ...,
+        obstacle: _builtins.str = ...,
+        has_started: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["baseline", b"baseline", "captured_at_ms", b"captured_at_ms", "error", b"error", "has_started", b"has_started", "host_paths", b"host_paths", "is_required", b"is_required", "obstacle", b"obstacle", "omitted", b"omitted", "snapshot_id", b"snapshot_id", "state", b"state", "volumes", b"volumes", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestorePoint: _TypeAlias = RestorePoint  # noqa: Y015
+
+@_typing.final
+class DataRollback(_message.Message):
+    """A request to restore a release together with a restore point."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORDER_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    TARGET_NUMBER_FIELD_NUMBER: _builtins.int
+    POINT_NUMBER_FIELD_NUMBER: _builtins.int
+    REPLACED_NUMBER_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    CREATED_BY_FIELD_NUMBER: _builtins.int
+    IS_AUTOMATIC_FIELD_NUMBER: _builtins.int
+    RUN_JOBS_FIELD_NUMBER: _builtins.int
+    SYNCED_FOLDERS_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    order: _builtins.str
+    """Identifies the request."""
+    phase: Global___DataRollbackPhase.ValueType
+    target_number: _builtins.int
+    """The release that is restored."""
+    point_number: _builtins.int
+    """The release whose restore point is restored."""
+    replaced_number: _builtins.int
+    """The newest release at the time of the request. A later release cancels the request."""
+    number: _builtins.int
+    """The release that records the rollback, once it exists."""
+    created_by: _builtins.str
+    is_automatic: _builtins.bool
+    run_jobs: _builtins.bool
+    message: _builtins.str
+    """Why the request is waiting or has failed."""
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The workloads that are stopped for the switch."""
+
+    @_builtins.property
+    def synced_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        order: _builtins.str = ...,
+        phase: Global___DataRollbackPhase.ValueType = ...,
+        target_number: _builtins.int = ...,
+        point_number: _builtins.int = ...,
+        replaced_number: _builtins.int = ...,
+        number: _builtins.int = ...,
+        workloads: _abc.Iterable[_builtins.str] | None = ...,
+        created_by: _builtins.str = ...,
+        is_automatic: _builtins.bool = ...,
+        run_jobs: _builtins.bool = ...,
+        synced_folders: _abc.Iterable[_builtins.str] | None = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_by", b"created_by", "is_automatic", b"is_automatic", "message", b"message", "number", b"number", "order", b"order", "phase", b"phase", "point_number", b"point_number", "replaced_number", b"replaced_number", "run_jobs", b"run_jobs", "synced_folders", b"synced_folders", "target_number", b"target_number", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataRollback: _TypeAlias = DataRollback  # noqa: Y015
+
+@_typing.final
 class ReleaseSummary(_message.Message):
     """One entry in the history of a Compose project."""
 
@@ -5021,6 +5289,8 @@ class ReleaseSummary(_message.Message):
     AUTO_ROLLBACK_FIELD_NUMBER: _builtins.int
     FAILED_WORKLOAD_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    RESTORE_POINT_FIELD_NUMBER: _builtins.int
+    RESTORED_POINT_NUMBER_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     kind: Global___ReleaseKind.ValueType
     created_at_ms: _builtins.int
@@ -5032,6 +5302,8 @@ class ReleaseSummary(_message.Message):
     """Explains the status."""
     failed_workload: _builtins.str
     """The workload that `reason` refers to, if the release has failed."""
+    restored_point_number: _builtins.int
+    """The release whose restore point a rollback has restored, or 0 if it restored only code."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceChange]: ...
     @_builtins.property
@@ -5045,6 +5317,10 @@ class ReleaseSummary(_message.Message):
     @_builtins.property
     def source(self) -> Global___ReleaseSource:
         """Absent if the client did not report it. A rollback has the source of the release that it restored."""
+
+    @_builtins.property
+    def restore_point(self) -> Global___RestorePoint:
+        """Set if the release may migrate data, and on a rollback with data."""
 
     def __init__(
         self,
@@ -5061,10 +5337,12 @@ class ReleaseSummary(_message.Message):
         auto_rollback: Global___AutoRollback | None = ...,
         failed_workload: _builtins.str | None = ...,
         source: Global___ReleaseSource | None = ...,
+        restore_point: Global___RestorePoint | None = ...,
+        restored_point_number: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "failed_workload", b"failed_workload", "source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "failed_workload", b"failed_workload", "restore_point", b"restore_point", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "failed_workload", b"failed_workload", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restored_number", b"restored_number", "source", b"source", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload", "auto_rollback", b"auto_rollback", "changes", b"changes", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "failed_workload", b"failed_workload", "image_volume_users", b"image_volume_users", "kind", b"kind", "number", b"number", "reason", b"reason", "restore_point", b"restore_point", "restored_number", b"restored_number", "restored_point_number", b"restored_point_number", "source", b"source", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failed_workload: _TypeAlias = _typing.Literal["failed_workload"]  # noqa: Y015
     _WhichOneofArgType__failed_workload: _TypeAlias = _typing.Literal["_failed_workload", b"_failed_workload"]  # noqa: Y015
@@ -5169,6 +5447,7 @@ class ComposeProjectRecord(_message.Message):
     SAFE_RELEASES_FIELD_NUMBER: _builtins.int
     PULLED_TAGS_FIELD_NUMBER: _builtins.int
     KEPT_RELEASES_FIELD_NUMBER: _builtins.int
+    DATA_ROLLBACK_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     safe_releases: _builtins.bool
@@ -5179,6 +5458,10 @@ class ComposeProjectRecord(_message.Message):
     def releases(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseSummary]: ...
     @_builtins.property
     def pulled_tags(self) -> _containers.RepeatedCompositeFieldContainer[Global___PulledTag]: ...
+    @_builtins.property
+    def data_rollback(self) -> Global___DataRollback:
+        """The latest request to restore code and data together."""
+
     def __init__(
         self,
         *,
@@ -5188,10 +5471,11 @@ class ComposeProjectRecord(_message.Message):
         safe_releases: _builtins.bool = ...,
         pulled_tags: _abc.Iterable[Global___PulledTag] | None = ...,
         kept_releases: _builtins.int = ...,
+        data_rollback: Global___DataRollback | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data_rollback", b"data_rollback"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_releases", b"kept_releases", "name", b"name", "namespace", b"namespace", "pulled_tags", b"pulled_tags", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_rollback", b"data_rollback", "kept_releases", b"kept_releases", "name", b"name", "namespace", b"namespace", "pulled_tags", b"pulled_tags", "releases", b"releases", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5880,6 +6164,8 @@ class TaskObserved(_message.Message):
     DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     BASELINE_FIELD_NUMBER: _builtins.int
+    WAS_READY_FIELD_NUMBER: _builtins.int
+    ACCESS_MARK_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -5909,6 +6195,10 @@ class TaskObserved(_message.Message):
     """When the task stopped being ready, in any attempt. 0 if it is ready or has never been ready."""
     hostname: _builtins.str
     """The host name of the replica's container."""
+    was_ready: _builtins.bool
+    """Whether the task has been ready in any attempt."""
+    access_mark: _builtins.str
+    """An opaque value that changes whenever a user may have accessed the task. Empty if that is unknown."""
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -5972,10 +6262,12 @@ class TaskObserved(_message.Message):
         down_since_ms: _builtins.int = ...,
         hostname: _builtins.str = ...,
         baseline: Global___PageBaseline | None = ...,
+        was_ready: _builtins.bool = ...,
+        access_mark: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "baseline", b"baseline", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "access_mark", b"access_mark", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id", "was_ready", b"was_ready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

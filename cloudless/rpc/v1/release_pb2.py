@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/release.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"u\n\x13ListReleasesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x1e\n\x15with_removed_services\x18\xc0\x0c \x01(\x08\"\xe2\x01\n\x14ListReleasesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x32\n\x08releases\x18\x03 \x03(\x0b\x32 .cloudless.rpc.v1.ReleaseSummary\x12\x16\n\rsafe_releases\x18\xda\x05 \x01(\x08\x12;\n\x10removed_services\x18\xc0\x0c \x03(\x0b\x32 .cloudless.rpc.v1.WorkloadRecord\"\xe1\x01\n\x15RestoreReleaseRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x18\n\x10if_newest_number\x18\x05 \x01(\x03\x12\x10\n\x08run_jobs\x18\x06 \x01(\x08\x12\x1f\n\x17\x61\x63\x63\x65pted_volume_changes\x18\x07 \x03(\t\x12\x16\n\x0esynced_folders\x18\x08 \x03(\t\"\xf2\x02\n\x16RestoreReleaseResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x17\n\x0frestored_number\x18\x02 \x01(\x03\x12\x17\n\x0freplaced_number\x18\x03 \x01(\x03\x12\x0e\n\x06number\x18\x04 \x01(\x03\x12\x30\n\x07\x63hanges\x18\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.ServiceChange\x12\x11\n\tworkloads\x18\x06 \x03(\t\x12\x16\n\x0evolume_changes\x18\x07 \x03(\t\x12\x36\n\x0e\x66older_changes\x18\x08 \x03(\x0b\x32\x1e.cloudless.rpc.v1.FolderChange\x12\r\n\x05notes\x18\t \x03(\t\x12\x30\n\x06\x66ields\x18\xee\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.RestoredField\x12\x0e\n\x05risks\x18\xd0\x0f \x03(\t\"M\n\rRestoredField\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"M\n\x0c\x46olderChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x16\n\x0e\x63urrent_digest\x18\x02 \x01(\t\x12\x17\n\x0frestored_digest\x18\x03 \x01(\t\"[\n\x15\x44\x65leteReleasesRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"[\n\x16\x44\x65leteReleasesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x03\x32\xb9\x02\n\x0eReleaseService\x12]\n\x0cListReleases\x12%.cloudless.rpc.v1.ListReleasesRequest\x1a&.cloudless.rpc.v1.ListReleasesResponse\x12\x63\n\x0eRestoreRelease\x12\'.cloudless.rpc.v1.RestoreReleaseRequest\x1a(.cloudless.rpc.v1.RestoreReleaseResponse\x12\x63\n\x0e\x44\x65leteReleases\x12\'.cloudless.rpc.v1.DeleteReleasesRequest\x1a(.cloudless.rpc.v1.DeleteReleasesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/release.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"u\n\x13ListReleasesRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x1e\n\x15with_removed_services\x18\xc0\x0c \x01(\x08\"\xd0\x02\n\x14ListReleasesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07project\x18\x02 \x01(\t\x12\x32\n\x08releases\x18\x03 \x03(\x0b\x32 .cloudless.rpc.v1.ReleaseSummary\x12\x16\n\rsafe_releases\x18\xda\x05 \x01(\x08\x12;\n\x10removed_services\x18\xc0\x0c \x03(\x0b\x32 .cloudless.rpc.v1.WorkloadRecord\x12\x36\n\rdata_rollback\x18\xe0\x12 \x01(\x0b\x32\x1e.cloudless.rpc.v1.DataRollback\x12\x34\n\x0c\x64\x61ta_warning\x18\xe1\x12 \x01(\x0b\x32\x1d.cloudless.rpc.v1.DataWarning\"R\n\x0b\x44\x61taWarning\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x15\n\rtarget_number\x18\x02 \x01(\x03\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0b\n\x03\x66ix\x18\x04 \x01(\t\"\xe1\x01\n\x15RestoreReleaseRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06number\x18\x03 \x01(\x03\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x12\x18\n\x10if_newest_number\x18\x05 \x01(\x03\x12\x10\n\x08run_jobs\x18\x06 \x01(\x08\x12\x1f\n\x17\x61\x63\x63\x65pted_volume_changes\x18\x07 \x03(\t\x12\x16\n\x0esynced_folders\x18\x08 \x03(\t\"\xa1\x03\n\x16RestoreReleaseResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x17\n\x0frestored_number\x18\x02 \x01(\x03\x12\x17\n\x0freplaced_number\x18\x03 \x01(\x03\x12\x0e\n\x06number\x18\x04 \x01(\x03\x12\x30\n\x07\x63hanges\x18\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.ServiceChange\x12\x11\n\tworkloads\x18\x06 \x03(\t\x12\x16\n\x0evolume_changes\x18\x07 \x03(\t\x12\x36\n\x0e\x66older_changes\x18\x08 \x03(\x0b\x32\x1e.cloudless.rpc.v1.FolderChange\x12\r\n\x05notes\x18\t \x03(\t\x12\x30\n\x06\x66ields\x18\xee\x05 \x03(\x0b\x32\x1f.cloudless.rpc.v1.RestoredField\x12\x0e\n\x05risks\x18\xd0\x0f \x03(\t\x12-\n\x04\x64\x61ta\x18\xe0\x12 \x01(\x0b\x32\x1e.cloudless.rpc.v1.RestoredData\"\x8b\x01\n\x0cRestoredData\x12\r\n\x05order\x18\x01 \x01(\t\x12\x14\n\x0cpoint_number\x18\x02 \x01(\x03\x12\x0f\n\x07volumes\x18\x03 \x03(\t\x12\x16\n\x0e\x63\x61ptured_at_ms\x18\x04 \x01(\x03\x12\x13\n\x0bset_aside_s\x18\x05 \x01(\x03\x12\x18\n\x10stopped_services\x18\x06 \x03(\t\"M\n\rRestoredField\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"M\n\x0c\x46olderChange\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x16\n\x0e\x63urrent_digest\x18\x02 \x01(\t\x12\x17\n\x0frestored_digest\x18\x03 \x01(\t\"[\n\x15\x44\x65leteReleasesRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\"[\n\x16\x44\x65leteReleasesResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x03\x32\xa6\x03\n\x0eReleaseService\x12]\n\x0cListReleases\x12%.cloudless.rpc.v1.ListReleasesRequest\x1a&.cloudless.rpc.v1.ListReleasesResponse\x12\x63\n\x0eRestoreRelease\x12\'.cloudless.rpc.v1.RestoreReleaseRequest\x1a(.cloudless.rpc.v1.RestoreReleaseResponse\x12k\n\x16RestoreReleaseWithData\x12\'.cloudless.rpc.v1.RestoreReleaseRequest\x1a(.cloudless.rpc.v1.RestoreReleaseResponse\x12\x63\n\x0e\x44\x65leteReleases\x12\'.cloudless.rpc.v1.DeleteReleasesRequest\x1a(.cloudless.rpc.v1.DeleteReleasesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,19 +36,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTRELEASESREQUEST']._serialized_start=115
   _globals['_LISTRELEASESREQUEST']._serialized_end=232
   _globals['_LISTRELEASESRESPONSE']._serialized_start=235
-  _globals['_LISTRELEASESRESPONSE']._serialized_end=461
-  _globals['_RESTORERELEASEREQUEST']._serialized_start=464
-  _globals['_RESTORERELEASEREQUEST']._serialized_end=689
-  _globals['_RESTORERELEASERESPONSE']._serialized_start=692
-  _globals['_RESTORERELEASERESPONSE']._serialized_end=1062
-  _globals['_RESTOREDFIELD']._serialized_start=1064
-  _globals['_RESTOREDFIELD']._serialized_end=1141
-  _globals['_FOLDERCHANGE']._serialized_start=1143
-  _globals['_FOLDERCHANGE']._serialized_end=1220
-  _globals['_DELETERELEASESREQUEST']._serialized_start=1222
-  _globals['_DELETERELEASESREQUEST']._serialized_end=1313
-  _globals['_DELETERELEASESRESPONSE']._serialized_start=1315
-  _globals['_DELETERELEASESRESPONSE']._serialized_end=1406
-  _globals['_RELEASESERVICE']._serialized_start=1409
-  _globals['_RELEASESERVICE']._serialized_end=1722
+  _globals['_LISTRELEASESRESPONSE']._serialized_end=571
+  _globals['_DATAWARNING']._serialized_start=573
+  _globals['_DATAWARNING']._serialized_end=655
+  _globals['_RESTORERELEASEREQUEST']._serialized_start=658
+  _globals['_RESTORERELEASEREQUEST']._serialized_end=883
+  _globals['_RESTORERELEASERESPONSE']._serialized_start=886
+  _globals['_RESTORERELEASERESPONSE']._serialized_end=1303
+  _globals['_RESTOREDDATA']._serialized_start=1306
+  _globals['_RESTOREDDATA']._serialized_end=1445
+  _globals['_RESTOREDFIELD']._serialized_start=1447
+  _globals['_RESTOREDFIELD']._serialized_end=1524
+  _globals['_FOLDERCHANGE']._serialized_start=1526
+  _globals['_FOLDERCHANGE']._serialized_end=1603
+  _globals['_DELETERELEASESREQUEST']._serialized_start=1605
+  _globals['_DELETERELEASESREQUEST']._serialized_end=1696
+  _globals['_DELETERELEASESRESPONSE']._serialized_start=1698
+  _globals['_DELETERELEASESRESPONSE']._serialized_end=1789
+  _globals['_RELEASESERVICE']._serialized_start=1792
+  _globals['_RELEASESERVICE']._serialized_end=2214
 # @@protoc_insertion_point(module_scope)

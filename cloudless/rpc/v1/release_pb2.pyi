@@ -57,6 +57,8 @@ class ListReleasesResponse(_message.Message):
     RELEASES_FIELD_NUMBER: _builtins.int
     SAFE_RELEASES_FIELD_NUMBER: _builtins.int
     REMOVED_SERVICES_FIELD_NUMBER: _builtins.int
+    DATA_ROLLBACK_FIELD_NUMBER: _builtins.int
+    DATA_WARNING_FIELD_NUMBER: _builtins.int
     project: _builtins.str
     """The project's name. Empty if there are no releases."""
     safe_releases: _builtins.bool
@@ -71,6 +73,14 @@ class ListReleasesResponse(_message.Message):
     def removed_services(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.WorkloadRecord]:
         """The services of the newest release that are no longer deployed, as after `compose down`."""
 
+    @_builtins.property
+    def data_rollback(self) -> _objects_pb2.DataRollback:
+        """The latest request to restore code and data together."""
+
+    @_builtins.property
+    def data_warning(self) -> Global___DataWarning:
+        """Set if a failed release may have changed data that has not been restored."""
+
     def __init__(
         self,
         *,
@@ -79,14 +89,48 @@ class ListReleasesResponse(_message.Message):
         releases: _abc.Iterable[_objects_pb2.ReleaseSummary] | None = ...,
         safe_releases: _builtins.bool = ...,
         removed_services: _abc.Iterable[_objects_pb2.WorkloadRecord] | None = ...,
+        data_rollback: _objects_pb2.DataRollback | None = ...,
+        data_warning: Global___DataWarning | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data_rollback", b"data_rollback", "data_warning", b"data_warning", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "project", b"project", "releases", b"releases", "removed_services", b"removed_services", "safe_releases", b"safe_releases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_rollback", b"data_rollback", "data_warning", b"data_warning", "header", b"header", "project", b"project", "releases", b"releases", "removed_services", b"removed_services", "safe_releases", b"safe_releases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListReleasesResponse: _TypeAlias = ListReleasesResponse  # noqa: Y015
+
+@_typing.final
+class DataWarning(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    TARGET_NUMBER_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    FIX_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """The release that may have changed the data."""
+    target_number: _builtins.int
+    """The release to restore with its data, or 0 if there is no restore point."""
+    message: _builtins.str
+    """Says what may have changed, and why it was not restored automatically."""
+    fix: _builtins.str
+    """Says how to repair the data, and names the command."""
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        target_number: _builtins.int = ...,
+        message: _builtins.str = ...,
+        fix: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fix", b"fix", "message", b"message", "number", b"number", "target_number", b"target_number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataWarning: _TypeAlias = DataWarning  # noqa: Y015
 
 @_typing.final
 class RestoreReleaseRequest(_message.Message):
@@ -157,6 +201,7 @@ class RestoreReleaseResponse(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
     restored_number: _builtins.int
     """The release that is restored."""
     replaced_number: _builtins.int
@@ -189,6 +234,10 @@ class RestoreReleaseResponse(_message.Message):
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Set in a dry run. The `notes` about databases whose restored images may not open their data."""
 
+    @_builtins.property
+    def data(self) -> Global___RestoredData:
+        """Set by RestoreReleaseWithData. Its `number` is the release that the rollback will create."""
+
     def __init__(
         self,
         *,
@@ -203,14 +252,56 @@ class RestoreReleaseResponse(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         fields: _abc.Iterable[Global___RestoredField] | None = ...,
         risks: _abc.Iterable[_builtins.str] | None = ...,
+        data: Global___RestoredData | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "risks", b"risks", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "data", b"data", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "risks", b"risks", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreReleaseResponse: _TypeAlias = RestoreReleaseResponse  # noqa: Y015
+
+@_typing.final
+class RestoredData(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ORDER_FIELD_NUMBER: _builtins.int
+    POINT_NUMBER_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_S_FIELD_NUMBER: _builtins.int
+    STOPPED_SERVICES_FIELD_NUMBER: _builtins.int
+    order: _builtins.str
+    """Identifies the request. See DataRollback.order."""
+    point_number: _builtins.int
+    """The release whose restore point is restored."""
+    captured_at_ms: _builtins.int
+    set_aside_s: _builtins.int
+    """The writes of this many seconds are set aside in a copy of each volume."""
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def stopped_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The services that are stopped for the switch."""
+
+    def __init__(
+        self,
+        *,
+        order: _builtins.str = ...,
+        point_number: _builtins.int = ...,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
+        captured_at_ms: _builtins.int = ...,
+        set_aside_s: _builtins.int = ...,
+        stopped_services: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "order", b"order", "point_number", b"point_number", "set_aside_s", b"set_aside_s", "stopped_services", b"stopped_services", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoredData: _TypeAlias = RestoredData  # noqa: Y015
 
 @_typing.final
 class RestoredField(_message.Message):

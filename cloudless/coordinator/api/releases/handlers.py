@@ -68,6 +68,11 @@ class ReleaseHandlers:
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.RestoreReleaseResponse(header=self._access.header(written.revision), **written.answer)
 
+    async def RestoreReleaseWithData(
+        self, request: pb.RestoreReleaseRequest, context: Any
+    ) -> pb.RestoreReleaseResponse:
+        raise NotImplementedError
+
     async def DeleteReleases(self, request: pb.DeleteReleasesRequest, context: Any) -> pb.DeleteReleasesResponse:
         namespace = parse_namespace(request.namespace)
 

@@ -19,7 +19,7 @@ from loguru import logger
 from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.snapshot_calls import read_message
 from cloudless.coordinator.api.agent_channels import connect_to_node_agent
-from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
+from cloudless.coordinator.standbys.storage_interface import CopyOrder, Disk, PoolSnapshot
 from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
@@ -60,6 +60,13 @@ class AgentStandbyStorage:
         request = pb.CaptureSnapshotsRequest(agent_id=disk.agent_id, snapshots=map(_encode, snapshots), final=final)
         async with self._connect(disk, OPERATION_TIMEOUT_S) as agent:
             await _wait_until_done(disk, agent.CaptureSnapshots(request))
+
+    async def copy(self, disk: Disk, orders: Sequence[CopyOrder], *, dry_run: bool = False) -> Sequence[PoolSnapshot]:
+        messages = (pb.CopyOrder(**asdict(order)) for order in orders)
+        request = pb.CopyVolumesRequest(agent_id=disk.agent_id, orders=messages, dry_run=dry_run)
+        async with self._connect(disk, QUERY_TIMEOUT_S if dry_run else None) as agent:
+            result = await _wait_until_done(disk, agent.CopyVolumes(request))
+        return [_decode(message) for message in result.snapshots]
 
     async def clone(
         self, disk: Disk, volume_id: str, snapshot_id: str, directory: HeldVolume, *, is_other_volume: bool = False
@@ -258,5 +265,7 @@ def _decode(message: pb.PoolSnapshot) -> PoolSnapshot:
         undo=message.undo,
         label=message.label,
         is_current=message.is_current,
+        is_omitted=message.is_omitted,
+        size_bytes=message.size_bytes,
         age_ms=message.age_ms if message.HasField("age_ms") else None,
     )

@@ -156,6 +156,8 @@ class VolumeSwitch(Evolving):
     wal_stream_id: str = ""
     """The log that a failover has yet to replay. The replay advances `captured_at_ms`, or sets `replay_error`."""
     replay_error: str = ""
+    with_release: bool = False
+    """Whether the revert belongs to a `DataRollback`, which switches the volumes of all nodes together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,6 +182,10 @@ class UndoSnapshot(Evolving):
     """A snapshot of the directory `source_id`, taken before the release that `label` describes.
 
     Users select a snapshot by its `number`. Volumes that were captured together have the same `id`.
+
+    A snapshot outside the pool is a full copy of `size_bytes`, which a revert uses up: it becomes the directory
+    `directory_id`. The data that a rollback has displaced is such a directory already, and is deleted at
+    `expires_at_ms` unless that is 0. An `is_omitted` snapshot has no data, and only shows whether the volume changes.
     """
 
     number: int
@@ -187,3 +193,7 @@ class UndoSnapshot(Evolving):
     source_id: str
     captured_at_ms: int = 0
     label: str = ""
+    directory_id: str = ""
+    size_bytes: int = 0
+    expires_at_ms: int = 0
+    is_omitted: bool = False
