@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from posixpath import dirname, normpath
 
 from cloudless.adapters.docker.container_config import container_name
@@ -24,7 +24,9 @@ CopyRequests = AsyncIterator[pb.CopyTaskFilesRequest]
 async def copy_files(runner: TaskRunner, requests: CopyRequests) -> AsyncGenerator[pb.CopyTaskFilesResponse, None]:
     start = (await read_start_message(requests)).start
     action = f"copy {'to' if start.upload else 'from'} {start.path}"
-    async with _open_container(runner, start.task_id, action) as (engine, name):
+    async with AsyncExitStack() as stack:
+        engine, name = await stack.enter_async_context(_open_container(runner, start.task_id, action))
+        stack.enter_context(runner.accesses.track_session(start.task_id))
         status = await archives.stat_path(engine, name, start.path, follow_symlink=start.upload or start.follow_symlink)
         if await archives.is_in_tmpfs(engine, name, status.path):
             raise Conflict(

@@ -60,7 +60,7 @@ class AgentExec:
     async def ForwardPort(
         self, requests: AsyncIterator[exec_pb2.ForwardPortRequest], context: Any
     ) -> AsyncGenerator[exec_pb2.ForwardPortResponse, None]:
-        async with aclosing(forward_connection(self._runner, requests)) as responses:
+        async with aclosing(forward_connection(self._runner, requests, is_user=True)) as responses:
             async for response in responses:
                 yield response
 
@@ -106,6 +106,7 @@ class AgentExec:
         if (task := self._runner.tasks.get(start.task_id)) is None:
             raise build_missing_task_error(self._runner, start.task_id)
         async with AsyncExitStack() as stack:
+            stack.enter_context(self._runner.accesses.track_session(task.id))
             async with self._runner.freeze_gate.admit_start(task.desired):
                 executor, request = self._build_request(task, start)
                 execution = await stack.enter_async_context(executor.exec(request))

@@ -10,7 +10,7 @@ import asyncio
 import socket
 import struct
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 from cloudless.adapters.docker.container_sockets import create_container_sockets
 from cloudless.adapters.grpc.start_message import read_start_message
@@ -28,7 +28,11 @@ _RESET_ON_CLOSE, _FINISH_ON_CLOSE = struct.pack("ii", 1, 0), struct.pack("ii", 0
 
 
 async def forward_connection(
-    runner: TaskRunner, requests: AsyncIterator[pb.ForwardPortRequest], source_address: str = ""
+    runner: TaskRunner,
+    requests: AsyncIterator[pb.ForwardPortRequest],
+    source_address: str = "",
+    *,
+    is_user: bool = False,
 ) -> AsyncGenerator[pb.ForwardPortResponse, None]:
     """With `source_address`, the task sees the connection as coming from that loopback address."""
     start = (await read_start_message(requests)).start
@@ -43,7 +47,8 @@ async def forward_connection(
     if start.dry_run:
         yield started
         return
-    with await _connect(task.id, task.pid, target.host, port, source_address) as connection:
+    session = runner.accesses.track_session(task.id) if is_user else nullcontext()
+    with session, await _connect(task.id, task.pid, target.host, port, source_address) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         yield started

@@ -15,6 +15,7 @@ from cloudless.agent.state.registry_logins import RegistryLogins
 from cloudless.agent.state.secrets import SecretStore
 from cloudless.agent.state.volume_trash import VolumeTrash
 from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.access_tracker import AccessTracker
 from cloudless.agent.tasks.actions.start_blockers import StartBlockers
 from cloudless.agent.tasks.actions.task_remover import TaskRemover
 from cloudless.agent.tasks.actions.task_reporter import TaskReporter
@@ -45,6 +46,7 @@ from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.tasks.gpus import Gpu
 from cloudless.core.tasks.state_machine_types import (
+    Accessed,
     LocalTask,
 )
 from cloudless.ports import Clock, Executor
@@ -95,6 +97,7 @@ class TaskComponents:
         self._orphans = Orphans(self._tasks, self._executors, self._files, mounts, limits, spawn)
         self._volume_locks = VolumeLocks(self._tasks, self._orphans.list_ids)
         self._freeze_gate = FreezeGate()
+        self._accesses = AccessTracker(self._tasks, lambda task_id: self.runner.post_event(task_id, Accessed()))
         self._writers = WriterGuard(
             self._tasks,
             clock,
@@ -209,6 +212,7 @@ class TaskComponents:
                 self._hooks.forget,
                 self._logs.forget,
                 self._reports.forget,
+                self._accesses.forget,
             ),
         )
 
@@ -227,6 +231,7 @@ class TaskComponents:
             freeze_gate=self._freeze_gate,
             writers=self._writers,
             gpus=self._gpus,
+            accesses=self._accesses,
             blockers=self._blockers,
             starter=self._starter,
             stopper=self._build_stopper(),
@@ -238,6 +243,7 @@ class TaskComponents:
                 self._gpus,
                 self._prefetcher,
                 self._baselines,
+                self._accesses,
                 lambda: self.runner.fences,
             ),
             hooks=self._hooks,

@@ -23,6 +23,7 @@ from weakref import WeakValueDictionary
 
 from cloudless.agent.config import AgentLimits
 from cloudless.agent.state.volumes import VolumeStore
+from cloudless.agent.tasks.access_tracker import AccessTracker
 from cloudless.agent.tasks.actions.start_blockers import StartBlockers
 from cloudless.agent.tasks.actions.task_remover import TaskRemover
 from cloudless.agent.tasks.actions.task_reporter import TaskReporter
@@ -99,6 +100,7 @@ class TaskRunner:
     freeze_gate: FreezeGate
     writers: WriterGuard
     gpus: GpuAllocator
+    accesses: AccessTracker
     # These components execute the actions.
     blockers: StartBlockers
     starter: Starter
@@ -162,8 +164,10 @@ class TaskRunner:
         journal.
         """
         self._sequence_floor = incarnation
+        self.accesses.incarnation = incarnation
         for task in tasks:
             self._add(task)
+            self.accesses.renew_mark(task.id)
             self.fences.recover(task)
         self.volume_locks.recover()
         self.writers.recover()
@@ -274,6 +278,8 @@ class TaskRunner:
         self.logs.after_step(task)
 
     def _accept(self, desired: TaskDesired) -> None:
+        if self.orphans.listed is None or desired.id in self.orphans.found:
+            self.accesses.renew_mark(desired.id)  # An earlier agent process may have lost the task's journal entry.
         if (orphan := self.orphans.found.pop(desired.id, None)) is None:
             self._add(accept(desired, sequence=self.clock.wall_ms()))
         else:

@@ -31,6 +31,7 @@ from cloudless.core.tasks.crash_history import FailureReason, classify_exit, rec
 from cloudless.core.tasks.discovered_ports import keep_declared
 from cloudless.core.tasks.hostnames import keeps_hostname
 from cloudless.core.tasks.state_machine_types import (
+    Accessed,
     Action,
     Adopted,
     Annotated,
@@ -179,6 +180,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         crash_history=task.crash_history,
         down_since_ms=task.down_since_ms,
         hostname=task.hostname,
+        was_ready=_is_serving(task) or task.down_since_ms > 0,
     )
 
 
@@ -496,7 +498,7 @@ def _status_message_changed(task: LocalTask, event: StatusMessageChanged, now: M
     return after, (Report(),) if after.message != task.message else ()
 
 
-def _annotated(task: LocalTask, event: Annotated | FenceAcknowledged, now: Moment) -> Outcome:
+def _annotated(task: LocalTask, event: Annotated | Accessed | FenceAcknowledged, now: Moment) -> Outcome:
     return task, (Report(),)
 
 
@@ -710,7 +712,7 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.STOPPING, StatusMessageChanged): _status_message_changed,
     (_S.STOPPING, Adopted): _adopted_stopping,
     **{(state, FenceExpired): _fence_expired for state in (_S.STARTING, _S.RUNNING, _S.STOPPING)},
-    **{(state, FenceAcknowledged): _annotated for state in _S if not is_final(state)},
+    **{(state, event): _annotated for state in _S if not is_final(state) for event in (Accessed, FenceAcknowledged)},
     (_S.COMPLETED, Adopted): _adopted_final,
     (_S.FAILED, Adopted): _adopted_final,
     (_S.STOPPED, Adopted): _adopted_final,

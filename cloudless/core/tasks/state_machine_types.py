@@ -230,6 +230,11 @@ class Annotated:
 
 
 @dataclass(frozen=True, slots=True)
+class Accessed:
+    """Event: a user's session in the task has started or ended, which changes `TaskObserved.access_mark`."""
+
+
+@dataclass(frozen=True, slots=True)
 class FenceExpired:
     """Event: the node's lease has expired, so the attempt must stop. The task waits until the lease is renewed."""
 
@@ -254,6 +259,7 @@ Event = (
     | Probed
     | Discovered
     | Annotated
+    | Accessed
     | Adopted
     | FenceExpired
     | FenceAcknowledged

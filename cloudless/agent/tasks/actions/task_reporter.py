@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from cloudless.agent.tasks.access_tracker import AccessTracker
 from cloudless.agent.tasks.gpu_allocator import GpuAllocator
 from cloudless.agent.tasks.home_pages import BaselineProber
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
@@ -28,11 +29,13 @@ class TaskReporter:
     gpus: GpuAllocator
     prefetcher: ImagePrefetcher
     baselines: BaselineProber
+    accesses: AccessTracker
     get_fences: Callable[[], FenceHooks]
 
     def report(self, task: LocalTask) -> None:
         host = self.settings.advertise_address.rpartition(":")[0]
         report = observe(task, node_id=self.settings.node_id, host=host)
+        report = replace(report, access_mark=self.accesses.get_mark(task.id))
         if self.mounts is not None:
             report = self.mounts.annotate(report)
         if fence := self.get_fences().find_acknowledged(task.id):
