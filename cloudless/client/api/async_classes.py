@@ -339,6 +339,7 @@ class AsyncCompose:
         *,
         namespace: str | None = None,
         to: int | None = None,
+        with_data: bool = False,
         dry_run: bool = False,
         run_jobs: bool = False,
         same_project: bool = False,
@@ -348,10 +349,12 @@ class AsyncCompose:
     ) -> ComposeRollback:
         """Restore all services of an earlier release, and wait until they are running.
 
-        Volumes and their data are kept, and so are secrets that were rotated outside of `up`.
+        Secrets that were rotated outside of `up` are kept. So is the data in volumes, unless you set `with_data`.
 
         Args:
             to: The number of the release to restore. Default: the last healthy release before the newest release.
+            with_data: Also restore the data that the release last had, from the restore point of the following
+                release. Later writes are set aside in a copy. No further confirmation is needed.
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
@@ -361,7 +364,8 @@ class AsyncCompose:
         Raises:
             NotFound: The release does not exist.
             Conflict: The rollback has a risk that is not in `accept`, a part of the release is no longer available, or
-                the newest release is itself a rollback and `to` is not set.
+                the newest release is itself a rollback and `to` is not set. With `with_data`, also if the data cannot
+                be restored.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
@@ -370,6 +374,7 @@ class AsyncCompose:
                 name,
                 namespace=namespace,
                 to=to,
+                with_data=with_data,
                 dry_run=dry_run,
                 run_jobs=run_jobs,
                 same_project=same_project,

@@ -191,6 +191,7 @@ class Compose(SessionBound):
     def history(self, name: str, *, namespace: str | None = None) -> tuple[ComposeRelease, ...]:
         """Return the retained releases of a project, newest first."""
         from cloudless.client.compose.releases.history import list_releases
+        from cloudless.client.compose.releases.restore_points import has_point
         from cloudless.rpc.v1.objects_pb2 import ReleaseStatus
 
         with self._session.operation() as client:
@@ -204,6 +205,8 @@ class Compose(SessionBound):
                 restored=release.restored_number or None,
                 changes={change.service: change.action for change in release.changes},
                 commit=release.source.commit or None,
+                restore_point=tuple(release.restore_point.volumes) if has_point(release) else (),
+                restored_data=bool(release.restored_point_number),
             )
             for release in releases
         )
@@ -214,6 +217,7 @@ class Compose(SessionBound):
         *,
         namespace: str | None = None,
         to: int | None = None,
+        with_data: bool = False,
         dry_run: bool = False,
         run_jobs: bool = False,
         same_project: bool = False,
@@ -223,10 +227,12 @@ class Compose(SessionBound):
     ) -> ComposeRollback:
         """Restore all services of an earlier release, and wait until they are running.
 
-        Volumes and their data are kept, and so are secrets that were rotated outside of `up`.
+        Secrets that were rotated outside of `up` are kept. So is the data in volumes, unless you set `with_data`.
 
         Args:
             to: The number of the release to restore. Default: the last healthy release before the newest release.
+            with_data: Also restore the data that the release last had, from the restore point of the following
+                release. Later writes are set aside in a copy. No further confirmation is needed.
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
@@ -236,7 +242,8 @@ class Compose(SessionBound):
         Raises:
             NotFound: The release does not exist.
             Conflict: The rollback has a risk that is not in `accept`, a part of the release is no longer available, or
-                the newest release is itself a rollback and `to` is not set.
+                the newest release is itself a rollback and `to` is not set. With `with_data`, also if the data cannot
+                be restored.
             RolloutFailed: A service failed or keeps crashing.
             WaitTimeout: A service is not running after `timeout`.
         """
@@ -251,7 +258,13 @@ class Compose(SessionBound):
             )
         accepted = parse_kinds(_to_names("accept", accept))
         options = RollbackOptions(
-            timeout_s=timeout, release=to or 0, run_jobs=run_jobs, dry_run=dry_run, accepted_risks=accepted
+            timeout_s=timeout,
+            release=to or 0,
+            run_jobs=run_jobs,
+            with_data=with_data,
+            assume_yes=with_data,
+            dry_run=dry_run,
+            accepted_risks=accepted,
         )
         with self._session.operation() as client:
             choice = replace(self._select_deployed(name, namespace), same_project=same_project)
@@ -261,6 +274,12 @@ class Compose(SessionBound):
             restored=result.restored_number,
             release=result.number or None,
             changes={change.service: change.action for change in result.changes},
+            replaced=result.replaced_number,
+            volumes=tuple(result.data.volumes),
+            data_time=to_datetime(result.data.captured_at_ms) if with_data else None,
+            set_aside=float(result.data.set_aside_s),
+            stopped_services=tuple(result.data.stopped_services),
+            notes=tuple(result.notes),
         )
 
     def ps(self, name: str, *, namespace: str | None = None) -> tuple[ComposeService, ...]:

@@ -104,6 +104,8 @@ class ComposeRelease:
         restored: The number of the release that this release restored, if it is a rollback.
         changes: Maps each service that the release changed to `added`, `changed` or `removed`.
         commit: The Git commit that the release was deployed from, if it is known.
+        restore_point: The volumes whose data was saved just before the release.
+        restored_data: Whether the release is a rollback that restored the data too.
     """
 
     number: int
@@ -113,6 +115,8 @@ class ComposeRelease:
     restored: int | None
     changes: Mapping[str, str]
     commit: str | None = None
+    restore_point: tuple[str, ...] = ()
+    restored_data: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,11 +127,23 @@ class ComposeRollback:
         restored: The number of the restored release.
         release: The number of the release that records the rollback, or `None` if there was nothing to restore.
         changes: Maps each service that the rollback changed to `added`, `changed` or `removed`.
+        replaced: The number of the newest release before the rollback. Restore it to undo the rollback.
+        volumes: With `with_data`, the restored volumes.
+        data_time: With `with_data`, the time that the data is restored to.
+        set_aside: With `with_data`, the number of seconds whose writes are set aside in a copy.
+        stopped_services: With `with_data`, the services that stop for the restore.
+        notes: Descriptions of what is not restored. The text may change between releases.
     """
 
     restored: int
     release: int | None
     changes: Mapping[str, str]
+    replaced: int | None = None
+    volumes: tuple[str, ...] = ()
+    data_time: datetime | None = None
+    set_aside: float = 0.0
+    stopped_services: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -37,7 +37,7 @@ from cloudless.core.compose.plan.up import (
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.secrets.references import list_references
-from cloudless.errors import Conflict, NotFound, TooLarge
+from cloudless.errors import Conflict, NotFound, RolloutFailed, TooLarge
 from cloudless.rpc import codec
 from cloudless.rpc.compose_startup import build_startup
 from cloudless.rpc.v1.common_pb2 import Upload
@@ -114,8 +114,13 @@ def wait_for_services(client: Client, applied: AppliedProject, timeout_s: float)
     if wait.is_monitored():
         wait.run(applied.observed, applied.plan)
         return
-    with suggest_rollback(client, namespace):
-        run_services(client, applied.observed, applied.plan, timeout_s)
+    try:
+        with suggest_rollback(client, namespace):
+            run_services(client, applied.observed, applied.plan, timeout_s, wait.lacks_point)
+    except RolloutFailed:
+        if not wait.lacks_point():
+            raise
+    wait.require_point()
 
 
 def _apply(invocation: Invocation, submission: Submission) -> AppliedProject:

@@ -15,7 +15,6 @@ from cloudless.cli.commands.compose.options import (
     same_project_option,
     wait_option,
 )
-from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.global_options import current
 
 if TYPE_CHECKING:
@@ -28,7 +27,8 @@ def history() -> None:
     """List the last ten releases of the project, newest first.
 
     Every `up` that changes a service adds a release, and so does every rollback. Use `-o wide` to see the changed
-    fields and the reason for a failure.
+    fields and the reason for a failure. A release with a restore point has saved the data from just before it, which
+    `rollback --with-data` can restore.
     """
     from cloudless.cli.output.formats import show_list
     from cloudless.client.compose.identity.target import verify_target
@@ -51,18 +51,28 @@ def history() -> None:
     metavar="RELEASE",
     help="The release to restore. Default: the last healthy release before the current release.",
 )
+@click.option(
+    "--with-data",
+    is_flag=True,
+    help="Also restore the data that the release last had. Later writes are set aside in a copy.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @click.option("--run-jobs", is_flag=True, help="Run completed jobs, such as migrations, again.")
-@accepts_yes
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation of --with-data.")
 @accept_option
 @same_project_option
 @wait_option
-def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) -> None:
+def rollback(release: int | None, with_data: bool, dry_run: bool, run_jobs: bool, yes: bool, **params: Any) -> None:
     """Restore all services of an earlier release, and wait until they are running.
 
-    The services get their earlier images, settings and configs. Volumes and their data are kept, and so are secrets
-    that were rotated with `cloudless secret set`. Exits with 10 if a service fails or keeps crashing, and with 3 if
-    services are still starting after --wait-timeout or cannot start until you act.
+    The services get their earlier images, settings and configs. Secrets that were rotated with `cloudless secret set`
+    are kept, and so is the data in volumes.
+
+    With --with-data, the cluster also holds requests, stops the services that use the data, and restores the volumes
+    from the restore point of the following release. It continues if you disconnect, and you can undo it.
+
+    Exits with 10 if a service fails or keeps crashing, and with 3 if services are still starting after --wait-timeout
+    or cannot start until you act.
     """
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.cli.output.formats import show_result
@@ -74,6 +84,8 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
         timeout_s=params["wait_timeout"],
         release=release or 0,
         run_jobs=run_jobs,
+        with_data=with_data,
+        assume_yes=yes,
         dry_run=dry_run,
         accepted_risks=get_project_selection().accepted_risks,
     )
@@ -86,7 +98,8 @@ def rollback(release: int | None, dry_run: bool, run_jobs: bool, **params: Any) 
     elif not result.number:
         text = f"the project already matches release {result.restored_number}"
     else:
-        text = f"release {result.restored_number} {'would be ' if dry_run else ''}restored as release {result.number}"
+        subject = f"release {result.restored_number}{' with its data' if with_data else ''}"
+        text = f"{subject} {'would be ' if dry_run else ''}restored as release {result.number}"
     # `fields` can contain the values of variables, which must not appear in the logs of CI jobs.
     document = {key: value for key, value in to_plain(result).items() if key not in ("header", "fields")}
     show_result(current(), text, {**document, "dry_run": dry_run})
@@ -104,6 +117,7 @@ def _build_listing() -> Listing[ReleaseSummary]:
         Column("RELEASE", lambda release: str(release.number)),
         Column("STATUS", lambda release: format_enum(ReleaseStatus.DESCRIPTOR, release.status)),
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
+        Column("RESTORE POINT", _describe_point),
         Column("COMMIT", _describe_commit),
         Column("BY", lambda release: release.created_by or "-"),
         Column("CHANGES", _summarize_changes),
@@ -120,6 +134,15 @@ def _describe_commit(release: ReleaseSummary) -> str:
     return format_commit(release.source.commit) + suffix or "-"
 
 
+def _describe_point(release: ReleaseSummary) -> str:
+    from cloudless.client.compose.releases.restore_points import has_point
+    from cloudless.rpc.v1.objects_pb2 import POINT_STATE_FAILED, POINT_STATE_PENDING
+
+    if has_point(release):
+        return "partial" if release.restore_point.omitted else "yes"
+    return {POINT_STATE_PENDING: "pending", POINT_STATE_FAILED: "failed"}.get(release.restore_point.state, "-")
+
+
 def _describe_reason(release: ReleaseSummary) -> str:
     notes = () if release.restored_number else release.auto_rollback.notes
     return "; ".join(filter(None, (release.reason, *notes)))
@@ -131,7 +154,8 @@ def _summarize_changes(release: ReleaseSummary) -> str:
     if release.kind == RELEASE_KIND_ADOPTION:
         return "deployed before releases were recorded"
     if release.restored_number:
-        return f"{'partial ' if release.auto_rollback.is_partial else ''}rollback to release {release.restored_number}"
+        kind = "partial rollback" if release.auto_rollback.is_partial else "rollback"
+        return f"{kind} to release {release.restored_number}{', with data' if release.restored_point_number else ''}"
     by_action: dict[str, list[str]] = {}
     for change in release.changes:
         by_action.setdefault(change.action, []).append(change.service)

@@ -9,13 +9,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cloudless.client.compose.deployed_project import list_workloads
-from cloudless.client.compose.hooks import Hooks
+from cloudless.client.compose.hooks import Confirmation, Hooks
+from cloudless.client.compose.releases.data_rollback import describe_plan, describe_set_aside, wait_until_switched
 from cloudless.client.compose.releases.history import describe_change, get_newest_number, list_releases
-from cloudless.client.compose.releases.release_wait import wait_for_project
+from cloudless.client.compose.releases.release_wait import describe_rollback, wait_for_project
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import wait_until_removed
 from cloudless.client.progress import report, warn
-from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_RELEASE
+from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_RELEASE, RESTORE_RELEASE_WITH_DATA
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import decode_index
@@ -38,12 +39,15 @@ class RollbackOptions:
     """The options of `rollback`. If `release` is 0, the coordinator selects the last healthy release.
 
     If `if_newest_release` is set, the rollback is rejected unless that release is still the newest release.
+    `with_data` also restores the data that the release last had, which needs a confirmation unless `assume_yes` is set.
     """
 
     timeout_s: float
     release: int = 0
     if_newest_release: int = 0
     run_jobs: bool = False
+    with_data: bool = False
+    assume_yes: bool = False
     dry_run: bool = False
     accepted_risks: Sequence[str] = ()
 
@@ -60,12 +64,13 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
         run_jobs=options.run_jobs,
         dry_run=True,
     )
-    preview = client.call(RESTORE_RELEASE, request)
+    restore = RESTORE_RELEASE_WITH_DATA if options.with_data else RESTORE_RELEASE
+    preview = client.call(restore, request)
     # A release that is deployed during the confirmation must not be reverted unseen.
     request.number, request.if_newest_number = preview.restored_number, preview.replaced_number
     kept_folders = _select_folders(client, request, preview.folder_changes)
     if request.synced_folders:
-        preview = client.call(RESTORE_RELEASE, request)
+        preview = client.call(restore, request)
     risks = _list_risks(preview, kept_folders)
     _report_plan(preview, dry_run=options.dry_run)
     if options.dry_run:
@@ -73,9 +78,13 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
             warn(str(risk))
         return preview
     RiskReview(client, hooks, namespace, options.accepted_risks).confirm(risks)
+    if options.with_data and not options.assume_yes:
+        hooks.confirm(client, _build_confirmation(namespace, preview))
     request.dry_run = False
     request.accepted_volume_changes.extend(preview.volume_changes)
-    result = client.call(RESTORE_RELEASE, request)
+    result = client.call(restore, request)
+    if options.with_data:
+        wait_until_switched(client, namespace, result, options.timeout_s)
     _wait_until_restored(client, namespace, result, options.timeout_s)
     return result
 
@@ -99,7 +108,7 @@ def roll_back_failure(client: Client, namespace: str, release: int, failure: Rol
         warn(f"the rollback of release {release} did not complete: {error.message}")
         failure.hint = "run `cloudless compose history` and `cloudless compose ps` to check the project"
     else:
-        failure.hint = f"release {release} was rolled back, and release {result.restored_number} is running again"
+        failure.hint = describe_rollback(client, namespace, release, result.restored_number)
 
 
 def _is_left_to_cluster(client: Client, namespace: str, release: int) -> bool:
@@ -143,9 +152,20 @@ def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
         report(f"{verb} from release {plan.replaced_number} to release {plan.restored_number}")
     for change in plan.changes:
         report(describe_change(change))
+    if plan.HasField("data"):
+        for line in describe_plan(plan.data):
+            report(line)
     for note in plan.notes:
         if note not in plan.risks:
             report(f"note: {note}")
+
+
+def _build_confirmation(namespace: str, plan: RestoreReleaseResponse) -> Confirmation:
+    return Confirmation(
+        namespace=namespace,
+        problem=f"the rollback would set aside {describe_set_aside(plan.data)}",
+        question=f"Restore release {plan.restored_number} with its data?",
+    )
 
 
 def _list_risks(plan: RestoreReleaseResponse, kept_folders: Sequence[str]) -> list[Risk]:

@@ -209,6 +209,15 @@ def test_a_rollback_to_a_different_volume_must_be_accepted(fake, compose):
     assert (result.restored, result.release, result.changes) == (1, 3, {"db": "changed"})
 
 
+def test_a_rollback_with_data_needs_no_further_confirmation(fake, compose):
+    data = {"order": "o", "volumes": ["data"], "captured_at_ms": 1000, "set_aside_s": 90}
+    restore, history = rpc_catalog.RESTORE_RELEASE_WITH_DATA, rpc_catalog.LIST_RELEASES
+    fake[0].answer(restore, restore.response(restored_number=1, replaced_number=2, number=3, data=data))
+    fake[0].answer(history, history.response(data_rollback={"order": "o", "phase": "DATA_ROLLBACK_PHASE_COMPLETED"}))
+    result = compose.rollback("shop", with_data=True)
+    assert (result.replaced, result.volumes, result.data_time.timestamp(), result.set_aside) == (2, ("data",), 1, 90)
+
+
 @pytest.mark.parametrize("method", ["plan", "up"])
 def test_a_variable_that_is_not_a_string_is_named(compose, method):
     write({"web": {"image": "web:${VERSION}"}})
