@@ -176,8 +176,9 @@ class ReleaseWait:
         try:
             wait_for_project(self._client, self._namespace, self._timeout_s)
         except (RolloutFailed, WaitTimeout, NotFound) as error:
-            warn(f"not all services are running after the rollback: {error.message}")
-            return advice
+            warn(f"release {target} does not work yet after the rollback: {error.message}")
+            has_advice = rollback.is_partial or self._history.data_warning.number == self._number
+            return advice if has_advice else "run `cloudless compose ps` and `cloudless compose logs` to find the cause"
         if rollback.is_partial:
             return f"everything else was rolled back to release {target}; {advice}"
         return describe_rollback(self._client, self._namespace, self._number, target)
