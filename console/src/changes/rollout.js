@@ -5,8 +5,10 @@ import { h, say } from "../dom.js";
 import { to } from "../router.js";
 import { badge, button, buttonRow, linkButton } from "../ui/components.js";
 import { live, redraw } from "../ui/live.js";
+import { outputCard, readLastOutput } from "./last_output.js";
 import { openLazily } from "./lazy_dialog.js";
 import { formatMessage, noticeList } from "./plan.js";
+import { describeFailure, isLeftToCluster } from "./release_failure.js";
 import { RolloutTracker } from "./rollout_tracker.js";
 
 const POLL_MS = 1000;
@@ -22,11 +24,24 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
   const trackers = workloads.map((workload) => new RolloutTracker(workload));
   const headline = h("p", { role: "status" });
   const controls = buttonRow();
-  const readAll = (signal) =>
-    Promise.all([findReleaseFailure(change, signal), ...trackers.map((tracker) => tracker.read(signal))]);
+  const outputs = new Map();
   const progress = live(readAll, render, { everyMs: POLL_MS });
   const element = h("div", { class: "stack change-rollout" }, headline, progress.element, controls);
   showState("pending");
+
+  async function readAll(signal) {
+    const [history, ...statuses] =
+      await Promise.all([readHistory(change, signal), ...trackers.map((tracker) => tracker.read(signal))]);
+    const summary = history.releases.find(({ number }) => Number(number) === change.release);
+    await Promise.all(listFailed(change, summary, statuses).map((failed) => loadOutput(failed, signal)));
+    return { history, summary, statuses };
+  }
+
+  // The output stays visible after a rollback has removed the task. A failed read is repeated with the next poll.
+  async function loadOutput({ generation, ...target }, signal) {
+    if (outputs.has(target.name)) return;
+    await readLastOutput(target, generation, signal).then((output) => outputs.set(target.name, output), () => {});
+  }
 
   function showState(state) {
     if (element.dataset.outcome === state) return;
@@ -36,17 +51,20 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
     if (state !== "pending") onOutcome?.(state);
   }
 
-  function render([releaseFailure, ...statuses]) {
-    const states = releaseFailure ? ["failed"] : statuses.map((status) => status.state);
+  // A release fails after fewer crashes than a rollout, and also if a service fails that the release did not change.
+  function render({ history, summary, statuses }) {
+    const hasFailed = summary?.status === "RELEASE_STATUS_FAILED";
+    const states = hasFailed ? ["failed"] : statuses.map((status) => status.state);
     showState(["failed", "pending"].find((state) => states.includes(state)) ?? "succeeded");
-    const { state, targetNumber, notes = [] } = releaseFailure?.autoRollback ?? {};
-    const isRolledBack = state === "AUTO_ROLLBACK_STATE_DONE";
-    const offersRollback = !isRolledBack && (releaseFailure || statuses.some(isBlocked));
+    const offersRollback = isLeftToCluster(history, summary)
+      ? !hasFailed && statuses.some(({ response }) => response?.wait?.needsUser)
+      : hasFailed || statuses.some(isBlocked);
     redraw(controls, offersRollback && releaseRollbackButton(context, change));
+    const pointError = !hasFailed && summary?.restorePoint?.error;
     return [
-      releaseFailure && h("p", {}, `The service ${releaseFailure.reason}.`),
-      isRolledBack && h("p", {}, `The cluster has rolled back to release ${targetNumber}.`),
-      noticeList(notes, "warning"),
+      hasFailed && describeFailure(context, change.namespace, history, summary),
+      noticeList([pointError && `This release has no restore point: ${pointError}`], "warning"),
+      [...outputs.values()].filter(Boolean).map(outputCard),
       statuses.map((status) => statusCard(context, change, status)),
     ];
   }
@@ -54,12 +72,17 @@ export function liveRollout(context, { workloads, namespace, release = 0, revers
   return { element, end: progress.end };
 }
 
-// A release fails after fewer crashes than a rollout, and also if a service fails that the release did not change.
-async function findReleaseFailure({ namespace, release }, signal) {
-  if (!release) return null;
-  const { releases } = await get(`/v1/releases/${encodeURIComponent(namespace)}`, {}, { signal });
-  const summary = releases.find(({ number }) => Number(number) === release);
-  return summary?.status === "RELEASE_STATUS_FAILED" ? summary : null;
+async function readHistory({ namespace, release }, signal) {
+  return release ? get(`/v1/releases/${encodeURIComponent(namespace)}`, {}, { signal }) : { releases: [] };
+}
+
+// Return the workloads whose output can explain a failure. The cluster's decision names the failed template.
+function listFailed({ namespace }, summary, statuses) {
+  const { state, failedWorkload, failedGeneration } = summary?.autoRollback ?? {};
+  if (failedWorkload) return [{ namespace, name: failedWorkload, generation: Number(failedGeneration) }];
+  if (state === "AUTO_ROLLBACK_STATE_MONITORING") return [];
+  return statuses.filter((status) => status.state === "failed" || status.name === summary?.failedWorkload)
+    .map((status) => ({ namespace: status.namespace, name: status.name, generation: 0 }));
 }
 
 function isBlocked({ state, response }) {

@@ -15,6 +15,7 @@ const REPLACEMENTS = [
   [/^volume failover/, "“Fail over”"],
   [/^volume protect/, "the standby settings"],
   [/^volume unprotect/, "“Remove standby”"],
+  [/^(compose )?rollback.*--with-data/, "“Roll back with data”"],
   [/^compose start/, "“Start”"],
   [/^node uncordon/, "“Uncordon” on the node's page"],
   [/^workload runs?\b/, "the Jobs tab"],

@@ -25,6 +25,8 @@ const ACTIONS = new Map(Object.entries({
   "workload-restart": dialog("Restart", `POST ${WORKLOAD_PATH}/restart`, "edit/restart.js#openRestart"),
   "workload-rollout-undo": dialog("Roll back", `POST ${WORKLOAD_PATH}/rollout/undo`, "releases/rollback.js#openUndo"),
   "compose-rollback": dialog("Roll back", "POST /v1/releases/{namespace}/restore", "releases/rollback.js#openRollback"),
+  "compose-rollback-with-data": dialog(
+    "Roll back with data", "POST /v1/releases/{namespace}/restore-with-data", "releases/rollback.js#openDataRepair"),
   "compose-start": dialog("Start", `POST ${WORKLOAD_PATH}/edit`, "edit/lifecycle.js#openStart"),
   "compose-logs": logs,
   "compose-history": projectTab("View releases", "releases"),

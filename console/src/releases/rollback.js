@@ -3,18 +3,33 @@
 import { call, get } from "../api.js";
 import { openChangeDialog } from "../changes/change_dialog.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
+import { DATA_ROLLBACK_OPERATION } from "../changes/release_failure.js";
 import { liveRollout } from "../changes/rollout.js";
 import { getServiceName, isComposeService, listWorkloads, pathOf } from "../changes/workloads.js";
 import { h } from "../dom.js";
 import { replaceCommands } from "../operations/requests.js";
+import { button, buttonRow } from "../ui/components.js";
+import { describeData, followDataRollback, hasPoint } from "./data_rollback.js";
 
 const DATA_NOTE = "The data in volumes is not rolled back.";
+// The plan of a rollback with data queries the nodes.
+const DATA_PLAN_OPTIONS = { headers: { "Request-Timeout": "25" }, timeoutMs: 30_000 };
 
 // `number` is the release to restore, and defaults to the last healthy release. `newest` is the release that the user
-// wants to undo.
-export function openRollback(context, { namespace, number = 0, newest = 0 }) {
-  const loadPlan = () => planRollback(context, namespace, number, newest);
-  return openChangeDialog({ title: `Roll back ${namespace}`, loadPlan });
+// wants to undo. `withData` also restores the data that the release last had.
+export function openRollback(context, { namespace, number = 0, newest = 0, withData = false }) {
+  const loadPlan = () => planRollback(context, { namespace, number, newest, withData });
+  return openChangeDialog({ title: `Roll back ${namespace}${withData ? " with its data" : ""}`, loadPlan });
+}
+
+// Restore the code and the data from before the release that the project's data warning names.
+export function openDataRepair(context, { namespace }) {
+  async function loadPlan() {
+    const number = Number((await get(historyPath(namespace))).dataWarning?.targetNumber);
+    if (!number) return { content: h("p", {}, "The project has no data that a rollback would repair.") };
+    return planRollback(context, { namespace, number, newest: 0, withData: true });
+  }
+  return openChangeDialog({ title: `Roll back ${namespace} with its data`, loadPlan });
 }
 
 // `generation` is the template to restore, and defaults to the last template that was rolled out completely.
@@ -23,35 +38,56 @@ export function openUndo(context, { namespace, name, generation = 0 }) {
   return openChangeDialog({ title: `Roll back ${namespace}/${name}`, loadPlan });
 }
 
-async function planRollback(context, namespace, number, newest) {
-  const path = `/v1/releases/${encodeURIComponent(namespace)}/restore`;
-  const [plan, deployed] = await Promise.all([
-    call("POST", path, { body: { number, ifNewestNumber: newest, dryRun: true } }),
+function historyPath(namespace) {
+  return `/v1/releases/${encodeURIComponent(namespace)}`;
+}
+
+async function planRollback(context, { namespace, number, newest, withData }) {
+  const path = `${historyPath(namespace)}/${withData ? "restore-with-data" : "restore"}`;
+  const [plan, deployed, { releases }] = await Promise.all([
+    call("POST", path, { body: { number, ifNewestNumber: newest, dryRun: true }, ...(withData && DATA_PLAN_OPTIONS) }),
     listWorkloads(namespace),
+    get(historyPath(namespace)),
   ]);
   const { restoredNumber, replacedNumber, volumeChanges, risks = [] } = plan;
-  const danger = volumeChanges.length + risks.length > 0;
+  const hasRisks = volumeChanges.length + risks.length > 0;
+  const offer = !withData && dataOffer(context, namespace, plan, releases);
   if (!Number(plan.number) && !plan.workloads.length) {
-    return { content: h("p", {}, `The project already matches release ${restoredNumber}.`) };
+    return { content: [h("p", {}, `The project already matches release ${restoredNumber}.`), offer] };
   }
   const body = { number: restoredNumber, ifNewestNumber: replacedNumber, acceptedVolumeChanges: volumeChanges };
   return {
-    content: describeRollback(plan),
-    verb: "Roll back", danger, typedName: danger ? namespace : null,
+    content: describeRollback(plan, offer),
+    verb: withData ? "Roll back with data" : "Roll back",
+    danger: hasRisks || withData, typedName: hasRisks ? namespace : null,
     request: { path, body },
-    showResult: (result) => {
-      const workloads = listAwaited(result, deployed).map((workload) => ({ namespace, ...workload }));
-      return liveRollout(context, { workloads, namespace, release: result.number, reversible: false });
-    },
+    showResult: (result) => followRollback(context, namespace, result, deployed),
   };
 }
 
-function describeRollback(plan) {
+function dataOffer(context, namespace, { restoredNumber: number, replacedNumber: newest }, releases) {
+  const hasLaterPoint = releases.some((release) => Number(release.number) > Number(number) && hasPoint(release));
+  if (!hasLaterPoint || !context.access.may(DATA_ROLLBACK_OPERATION, namespace)) return null;
+  const open = () => openRollback(context, { namespace, number, newest, withData: true });
+  return buttonRow(button("Restore the data too", open));
+}
+
+function followRollback(context, namespace, result, deployed) {
+  const workloads = listAwaited(result, deployed).map((workload) => ({ namespace, ...workload }));
+  const followServices = () => liveRollout(context, { workloads, namespace, release: result.number, reversible: false });
+  if (!result.data) return followServices();
+  const undo = () => openRollback(context, { namespace, number: result.replacedNumber, withData: true });
+  return followDataRollback(namespace, result.data, followServices, button("Undo", undo));
+}
+
+function describeRollback(plan, offer) {
   const { restoredNumber, replacedNumber, changes, volumeChanges, folderChanges, notes, risks = [] } = plan;
   const listValues = (service) => plan.fields?.filter((field) => field.service === service);
   const folders = folderChanges.map(({ name }) => `The writable folder ${name} keeps its current files.`);
   return [
-    h("p", {}, `The project is at release ${replacedNumber}. Release ${restoredNumber} will be restored. ${DATA_NOTE}`),
+    h("p", {}, `The project is at release ${replacedNumber}. Release ${restoredNumber} will be restored. `,
+      plan.data ? "Its data is restored too." : DATA_NOTE),
+    plan.data ? describeData(plan.data) : offer,
     changes.map(({ service, action, fields }) => workloadPlan({ fields: listValues(service) }, {
       title: service, action,
       notes: [

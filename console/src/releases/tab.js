@@ -7,6 +7,7 @@ import { word } from "../format.js";
 import { Table } from "../table.js";
 import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
+import { hasPoint } from "./data_rollback.js";
 import { revisionsPanel } from "./revisions.js";
 import { openRollback } from "./rollback.js";
 
@@ -53,10 +54,13 @@ function describeStatus({ status, reason }) {
   return [badge(text, TONES[text]), reason && h("p", { class: "dim" }, reason)];
 }
 
-function describeChanges({ kind, restoredNumber, changes }) {
+function describeChanges(release) {
+  const { kind, restoredNumber, restoredPointNumber, restorePoint, changes } = release;
   if (kind === "RELEASE_KIND_ADOPTION") return "The state of the project before releases were recorded";
   return h("ul", {},
-    Number(restoredNumber) > 0 && h("li", {}, `Rollback to release ${restoredNumber}`),
+    Number(restoredNumber) > 0
+      && h("li", {}, `Rollback to release ${restoredNumber}`, Number(restoredPointNumber) > 0 && ", with data"),
     changes.map(({ service, action, fields }) =>
-      h("li", {}, h("strong", {}, service), ` ${action}`, fields.length > 0 && `: ${fields.join(", ")}`)));
+      h("li", {}, h("strong", {}, service), ` ${action}`, fields.length > 0 && `: ${fields.join(", ")}`)),
+    hasPoint(release) && h("li", { class: "dim" }, `Restore point of ${restorePoint.volumes.join(", ")}`));
 }

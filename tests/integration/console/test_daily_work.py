@@ -51,6 +51,7 @@ def apply_plan(page, verb, outcome="succeeded"):
     page.wait_for_selector(f"[data-outcome={outcome}]")
     if outcome == "failed":
         wait_for_text(page, "The cluster has rolled back to release 2")
+        assert "panic: unknown mode broken" in page.locator("[data-output=web]").inner_text()
     assert audit(page, f"dialog rollout {outcome}") == []
     page.keyboard.press("Escape")
 
