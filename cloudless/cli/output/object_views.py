@@ -128,6 +128,7 @@ VOLUMES: Listing[PersistentVolume] = Listing(
         Column("NODE", lambda v: v.node_id or "-"),
         Column("TASK", lambda v: ",".join(v.task_ids) or "-"),
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
+        Column("EXPIRES", lambda v: format_expiry(v) if v.expires_at_ms else "-", optional=True),
         Column("DRIVE", lambda v: v.drive or "-", wide=True),
         Column("MOVE", describe_move),
         Column("BACKUP", lambda v: format_age(v.last_backup_at_ms, now_ms())),
@@ -140,15 +141,17 @@ VOLUMES: Listing[PersistentVolume] = Listing(
 )
 
 
-def _format_expiry(volume: PersistentVolume) -> str:
-    """Format the time until a deleted volume is purged.
+def format_expiry(volume: PersistentVolume) -> str:
+    """Format the time until a deleted volume is purged, or an expiring copy is deleted.
 
-    The retention period starts when the node receives the deletion.
+    The retention period of a deleted volume starts when the node receives the deletion.
     """
     if not volume.expires_at_ms:
         return "waiting for the node"
     remaining_s = (volume.expires_at_ms - now_ms()) / 1000
-    return f"in {format_duration(remaining_s)}" if remaining_s > 0 else "waiting for the node"
+    if remaining_s > 0:
+        return f"in {format_duration(remaining_s)}"
+    return "now" if volume.state == "COPY" else "waiting for the node"
 
 
 DELETED_VOLUMES: Listing[PersistentVolume] = Listing(
@@ -162,7 +165,7 @@ DELETED_VOLUMES: Listing[PersistentVolume] = Listing(
         Column("NODE", lambda v: v.node_id),
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
         Column("DELETED", lambda v: f"{format_age(v.deleted_at_ms, now_ms())} ago" if v.deleted_at_ms else "-"),
-        Column("EXPIRES", _format_expiry),
+        Column("EXPIRES", format_expiry),
         Column("ID", lambda v: v.id),
     ],
 )

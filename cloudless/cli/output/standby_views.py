@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_done, show_plain
-from cloudless.cli.output.object_views import describe_standby, now_ms, qualified
+from cloudless.cli.output.object_views import describe_standby, format_expiry, now_ms, qualified
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.text.durations import format_age
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO, SWITCH_PHASE_COMPLETED, SwitchKind, SwitchPhase
@@ -97,6 +97,10 @@ def describe_copy(volume: PersistentVolume, copy: PersistentVolume) -> tuple[str
         text += f"\nhas the data of PostgreSQL {other.directory_majors[copy.id]}"
     if copy.id == volume.restore.displaced_id:
         text += "\nwas in use until the last restore or undo"
+    if copy.snapshot_number:
+        text += f"\nwas set aside by a rollback with data, and is undo snapshot {copy.snapshot_number}"
+    if copy.expires_at_ms:
+        text += f"\nexpires {format_expiry(copy)}"
     return "Copy", text
 
 

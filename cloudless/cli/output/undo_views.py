@@ -9,9 +9,19 @@ from cloudless.cli.output.formats import Column, Listing, show_done, show_plain
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.qualified_names import qualified
+from cloudless.core.text.quantities import format_size
 from cloudless.rpc.v1.objects_pb2 import UndoSnapshot
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_undo_pb2 import RevertVolumeResponse
+
+
+def _format_size(snapshot: UndoSnapshot) -> str:
+    return format_size(snapshot.size_bytes) if snapshot.size_bytes else "-"
+
+
+def _format_expiry(snapshot: UndoSnapshot) -> str:
+    return format_backup_time(snapshot.expires_at_ms) if snapshot.expires_at_ms else "-"
+
 
 UNDO_SNAPSHOTS: Listing[UndoSnapshot] = Listing(
     "snapshot",
@@ -20,6 +30,8 @@ UNDO_SNAPSHOTS: Listing[UndoSnapshot] = Listing(
         Column("SNAPSHOT", lambda snapshot: str(snapshot.number)),
         Column("TAKEN", lambda snapshot: format_backup_time(snapshot.captured_at_ms)),
         Column("BEFORE", lambda snapshot: snapshot.label),
+        Column("SIZE", _format_size, optional=True),
+        Column("EXPIRES", _format_expiry, optional=True),
         Column("DIRECTORY", lambda snapshot: snapshot.source_id, wide=True),
     ),
     to_plain,

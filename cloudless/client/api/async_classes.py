@@ -888,11 +888,11 @@ class AsyncVolumes:
         return await run_in_thread(lambda: self._blocking.move(name, node_id, namespace=namespace, timeout=timeout))
 
     async def snapshots(self, name: str, *, namespace: str | None = None) -> tuple[UndoSnapshot, ...]:
-        """Return the snapshots that were taken of a protected volume before recent releases, oldest first.
+        """Return the snapshots that were taken of a volume before recent releases, oldest first.
 
         Raises:
             NotFound: The volume does not exist.
-            Conflict: The volume is not protected, or its node is offline.
+            Conflict: The volume's node is offline.
         """
         return await run_in_thread(lambda: self._blocking.snapshots(name, namespace=namespace))
 

@@ -52,7 +52,7 @@ class Volume:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UndoSnapshot:
-    """The data of a protected volume before a release.
+    """The data of a volume before a release.
 
     Attributes:
         number: The number to pass to `revert`.
@@ -192,11 +192,11 @@ class Volumes(SessionBound):
             return to_volume(_get_volume(client, namespace, name))
 
     def snapshots(self, name: str, *, namespace: str | None = None) -> tuple[UndoSnapshot, ...]:
-        """Return the snapshots that were taken of a protected volume before recent releases, oldest first.
+        """Return the snapshots that were taken of a volume before recent releases, oldest first.
 
         Raises:
             NotFound: The volume does not exist.
-            Conflict: The volume is not protected, or its node is offline.
+            Conflict: The volume's node is offline.
         """
         with self._session.operation() as client:
             listed = volume_undo.list_undo_snapshots(client, *self._session.resolve_volume(client, name, namespace))

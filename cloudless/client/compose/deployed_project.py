@@ -42,11 +42,11 @@ def list_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]
 
 def list_image_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]:
     """Return the leftover copies of the volumes that were created automatically for `VOLUME` paths. These copies remain
-    on nodes that previously ran a service.
+    on nodes that previously ran a service. The data that a rollback has set aside is not a leftover.
     """
     from cloudless.core.volumes.names import IMAGE_VOLUME
 
-    copies = list_volume_copies(client, namespace)
+    copies = (copy for copy in list_volume_copies(client, namespace) if not copy.snapshot_number)
     return [copy for copy in copies if strip_slot(copy.name).endswith(f".{IMAGE_VOLUME}")]
 
 

@@ -12,7 +12,7 @@ from cloudless.core.volumes.data_directory_selection import COPY
 from cloudless.core.volumes.network_drive_volumes import DriveVolume, list_drive_volumes
 from cloudless.core.volumes.restore_state import find_restore, has_unfinished_restore
 from cloudless.core.volumes.standby_state import find_switch
-from cloudless.core.volumes.volume_lookup import VolumeCopy, find_move, list_copies, matches_record
+from cloudless.core.volumes.volume_lookup import VolumeCopy, find_move, find_volume, list_copies, matches_record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,7 +22,8 @@ class VolumeStatus:
     `state` is IN_USE, FREE, MOVING, RESTORING, RESTORE_FAILED, OFFLINE, LOST, RELEASED, COPY or DELETED. `revision` is
     0 if there is no record. `restore` is the state of the last restore from a backup.
     `drive` is the location of a volume on a network drive, or "" for a volume on a node's disk. `move` is the state of
-    the last move. `deleted_at_ms` and `expires_at_ms` are set for a volume in a node's trash.
+    the last move. `deleted_at_ms` and `expires_at_ms` are set for a volume in a node's trash. A copy that
+    a rollback with data has set aside is the undo snapshot `snapshot_number`, and may have `expires_at_ms` too.
     """
 
     namespace: str
@@ -42,6 +43,7 @@ class VolumeStatus:
     switch: VolumeSwitch | None = None
     failovers: tuple[VolumeFailover, ...] = ()
     other_version: OtherVersion | None = None
+    snapshot_number: int = 0
 
 
 def list_volumes(view: View) -> list[VolumeStatus]:
@@ -120,6 +122,9 @@ def _find_state(view: View, record: VolumeRecord, *, in_use: bool) -> str:
 
 
 def _describe_copy(view: View, copy: VolumeCopy) -> VolumeStatus:
+    stored = find_volume(view, copy.held.namespace, copy.held.name)
+    snapshots = stored.record.undo_snapshots if stored else ()
+    snapshot = next((entry for entry in reversed(snapshots) if entry.directory_id == copy.held.id), None)
     return VolumeStatus(
         namespace=copy.held.namespace,
         name=copy.held.name,
@@ -128,6 +133,8 @@ def _describe_copy(view: View, copy: VolumeCopy) -> VolumeStatus:
         state=COPY,
         task_ids=tuple(task.id for task in find_tasks_using(view, copy.held.id, copy.node_id)),
         created_at_ms=copy.held.created_at_ms,
+        expires_at_ms=snapshot.expires_at_ms if snapshot else 0,
+        snapshot_number=snapshot.number if snapshot else 0,
     )
 
 

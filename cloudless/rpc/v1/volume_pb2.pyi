@@ -48,6 +48,7 @@ class PersistentVolume(_message.Message):
     FAILOVERS_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_NUMBER_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     """WORKLOAD.VOLUME.SLOT, or WORKLOAD.VOLUME if all tasks share it, or the plain name of a claim."""
@@ -67,6 +68,7 @@ class PersistentVolume(_message.Message):
     deleted_at_ms: _builtins.int
     """Only in state DELETED, and only after the node has received the deletion."""
     expires_at_ms: _builtins.int
+    """When a deleted volume is purged, or when the copy with the data of a failed release is deleted."""
     last_backup_at_ms: _builtins.int
     """The time at which the newest restorable backup of this data was captured. Absent if there is no backup."""
     last_verified_at_ms: _builtins.int
@@ -77,6 +79,8 @@ class PersistentVolume(_message.Message):
     """
     path: _builtins.str
     """The relative bind mount of a Compose project that this volume stores, such as ./db."""
+    snapshot_number: _builtins.int
+    """Set for a copy that a rollback with data has set aside. It is the number of the undo snapshot that uses the copy."""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""
@@ -134,10 +138,11 @@ class PersistentVolume(_message.Message):
         failovers: _abc.Iterable[_objects_pb2.VolumeFailover] | None = ...,
         other_version: _objects_pb2.OtherVersion | None = ...,
         path: _builtins.str | None = ...,
+        snapshot_number: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_snapshot_number", b"_snapshot_number", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "deleted_at_ms", b"deleted_at_ms", "expires_at_ms", b"expires_at_ms", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "snapshot_number", b"snapshot_number", "standby", b"standby", "switch", b"switch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "revision", b"revision", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target", "_deleted_at_ms", b"_deleted_at_ms", "_expires_at_ms", b"_expires_at_ms", "_last_backup_at_ms", b"_last_backup_at_ms", "_last_verified_at_ms", b"_last_verified_at_ms", "_other_version", b"_other_version", "_path", b"_path", "_protection", b"_protection", "_snapshot_number", b"_snapshot_number", "_standby", b"_standby", "_switch", b"_switch", "backup_target", b"backup_target", "created_at_ms", b"created_at_ms", "deleted_at_ms", b"deleted_at_ms", "drive", b"drive", "expires_at_ms", b"expires_at_ms", "failovers", b"failovers", "id", b"id", "last_backup_at_ms", b"last_backup_at_ms", "last_verified_at_ms", b"last_verified_at_ms", "move", b"move", "name", b"name", "namespace", b"namespace", "node_id", b"node_id", "other_version", b"other_version", "path", b"path", "protection", b"protection", "restore", b"restore", "revision", b"revision", "snapshot_number", b"snapshot_number", "standby", b"standby", "state", b"state", "switch", b"switch", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_target: _TypeAlias = _typing.Literal["backup_target"]  # noqa: Y015
     _WhichOneofArgType__backup_target: _TypeAlias = _typing.Literal["_backup_target", b"_backup_target"]  # noqa: Y015
@@ -155,6 +160,8 @@ class PersistentVolume(_message.Message):
     _WhichOneofArgType__path: _TypeAlias = _typing.Literal["_path", b"_path"]  # noqa: Y015
     _WhichOneofReturnType__protection: _TypeAlias = _typing.Literal["protection"]  # noqa: Y015
     _WhichOneofArgType__protection: _TypeAlias = _typing.Literal["_protection", b"_protection"]  # noqa: Y015
+    _WhichOneofReturnType__snapshot_number: _TypeAlias = _typing.Literal["snapshot_number"]  # noqa: Y015
+    _WhichOneofArgType__snapshot_number: _TypeAlias = _typing.Literal["_snapshot_number", b"_snapshot_number"]  # noqa: Y015
     _WhichOneofReturnType__standby: _TypeAlias = _typing.Literal["standby"]  # noqa: Y015
     _WhichOneofArgType__standby: _TypeAlias = _typing.Literal["_standby", b"_standby"]  # noqa: Y015
     _WhichOneofReturnType__switch: _TypeAlias = _typing.Literal["switch"]  # noqa: Y015
@@ -175,6 +182,8 @@ class PersistentVolume(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__path) -> _WhichOneofReturnType__path | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__protection) -> _WhichOneofReturnType__protection | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__snapshot_number) -> _WhichOneofReturnType__snapshot_number | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__standby) -> _WhichOneofReturnType__standby | None: ...
     @_typing.overload

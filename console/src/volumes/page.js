@@ -19,7 +19,7 @@ export function volumePage(context, { namespace, name }) {
   const content = liveStatus(load, ([volumes, { repositories, policies }]) => {
     const volume = findVolume(volumes, name);
     const copies = volumes.filter((other) => other.name === name && other.state === "COPY");
-    snapshots.setVisible(Boolean(volume?.protection) && hasUsableData(volume));
+    snapshots.setVisible(hasUsableData(volume));
     if (!volume && !copies.length && !repositories.length) return emptyState(`Volume ${name} does not exist.`);
     const mayProtect = !volume?.drive && !context.store.findPreview(namespace);
     return [
@@ -155,7 +155,11 @@ function copyPanel(volume, rows, offer) {
 }
 
 // A volume records only its last restore and its unacknowledged failovers, so the origin of other copies is unknown.
-function describeCopy(volume, { id, createdAtMs }) {
+function describeCopy(volume, { id, createdAtMs, snapshotNumber, expiresAtMs }) {
+  if (snapshotNumber) {
+    return [`The data that a rollback has set aside, which is snapshot ${snapshotNumber}`,
+      detail(expiresAtMs && `It expires at ${moment(expiresAtMs)}.`)];
+  }
   const failover = volume?.failovers.find(({ displacedId }) => displacedId === id);
   if (failover) {
     return [`The data until the failover at ${moment(failover.completedAtMs)}`,
@@ -182,7 +186,7 @@ function snapshotSection({ namespace, name }, offer) {
     { title: "Taken before", cell: (snapshot) => snapshot.label },
     { title: "Actions", kind: "controls", cell: ({ number }) => offer("revert", {}, { number }) },
   ];
-  const empty = "There are no snapshots. A release that replaces tasks creates a snapshot. "
+  const empty = "There are no snapshots. A release that may migrate the data creates a snapshot. "
     + "Snapshots do not move with the volume to another node.";
   const render = ({ snapshots }) => new Table({ name: "Snapshots", columns, rows: snapshots.reverse(), empty }).element;
   const element = h("div", { hidden: true });

@@ -1,4 +1,4 @@
-// Switch a protected volume to its standby (a failover) or to a snapshot (a revert).
+// Switch a protected volume to its standby (a failover), or any volume to a snapshot (a revert).
 
 import { ask } from "../dialog.js";
 import { moment } from "../format.js";
@@ -50,7 +50,8 @@ export function openRevert(context, { namespace, name, number }) {
       ["Volumes", joinNames(volumes)], ["Taken before", snapshot.label], ["Restarted tasks", joinTasks(volumes)]);
     ask({
       title,
-      text: "Only the data is reverted. Roll back the release first, so that it does not repeat its migration.",
+      text: "Only the data is reverted, so the current release may repeat its migration. "
+        + "To restore the code and the data together, roll back on the project's Releases tab.",
       content: stack(facts, notice("odd", `All writes after ${moment(snapshot.capturedAtMs)} will be undone. `,
         "The current data is kept as a copy until you delete it.")),
       verb: "Revert",

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.standby_views import describe_copy
 from cloudless.cli.output.volume_backup_views import describe_periods
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
@@ -21,6 +22,12 @@ def test_a_copy_is_shown_with_its_origin(copy_id, origin):
     volume = PersistentVolume(other_version=other, restore={"displaced_id": "b"})
     _, text = describe_copy(volume, PersistentVolume(id=copy_id, node_id="h1"))
     assert text.partition("\n")[2] == origin
+
+
+def test_the_data_of_a_failed_release_is_shown_with_its_expiry():
+    copy = PersistentVolume(id="a", state="COPY", snapshot_number=4, expires_at_ms=now_ms() + 174_600_000)
+    _, text = describe_copy(PersistentVolume(), copy)
+    assert text.endswith("was set aside by a rollback with data, and is undo snapshot 4\nexpires in 2d0h")
 
 
 @pytest.mark.parametrize(("error", "lines"), [("", ["Node h2 receives the log of shop/db."]), ("stopped", [])])

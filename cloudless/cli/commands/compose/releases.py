@@ -117,7 +117,7 @@ def _build_listing() -> Listing[ReleaseSummary]:
         Column("RELEASE", lambda release: str(release.number)),
         Column("STATUS", lambda release: format_enum(ReleaseStatus.DESCRIPTOR, release.status)),
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
-        Column("RESTORE POINT", _describe_point),
+        Column("RESTORE POINT", _describe_point, optional=True),
         Column("COMMIT", _describe_commit),
         Column("BY", lambda release: release.created_by or "-"),
         Column("CHANGES", _summarize_changes),

@@ -17,10 +17,11 @@ from cloudless.cli.options.write_options import if_revision_option, request_id_o
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
 def snapshots(name: str) -> None:
-    """List the undo snapshots of protected volume NAME.
+    """List the undo snapshots of volume NAME.
 
-    A snapshot is taken before each release in the volume's namespace, and the last five are kept. Snapshots are stored
-    only on the volume's node, so they do not replace backups.
+    A snapshot is part of the restore point that a release gets if it may migrate data. A protected volume gets one
+    before each release in its namespace. Snapshots are stored only on the volume's node, so they do not replace
+    backups.
     """
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.undo_views import UNDO_SNAPSHOTS
@@ -30,7 +31,10 @@ def snapshots(name: str) -> None:
     with options.client() as client:
         listed = list_undo_snapshots(client, *resolve_if_attended(name), read=options.read())
     show_list(
-        options, UNDO_SNAPSHOTS, listed, f"Volume {name} has no snapshots. A release that replaces tasks creates one."
+        options,
+        UNDO_SNAPSHOTS,
+        listed,
+        f"Volume {name} has no snapshots. A release that may migrate its data creates one.",
     )
 
 
@@ -42,12 +46,13 @@ def snapshots(name: str) -> None:
 @if_revision_option("volume")
 @request_id_option
 def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
-    """Return protected volume NAME to its state before a release.
+    """Return volume NAME to its state before a release.
 
     SNAPSHOT is a number from `volume snapshots`. The volumes that were captured together with NAME are reverted too,
     and their tasks restart. The current data is kept as a copy.
 
-    Only the data is reverted. Roll back the release first, so that it does not repeat its migration.
+    Only the data is reverted, so the current release may repeat its migration. To restore the code and the data
+    together, use `cloudless rollback --with-data`.
     """
     from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
     from cloudless.cli.output.undo_views import build_revert_question, show_revert

@@ -1,4 +1,4 @@
-"""List the undo snapshots of a protected volume, revert the volume, and wait for the result."""
+"""List the undo snapshots of a volume, revert the volume, and wait for the result."""
 
 from __future__ import annotations
 

@@ -286,6 +286,7 @@ def to_volume_message(volume: VolumeStatus) -> pb.PersistentVolume:
         restore=codec.to_message(volume.restore, objects_pb2.VolumeRestore) if volume.restore is not None else None,
         deleted_at_ms=volume.deleted_at_ms or None,
         expires_at_ms=volume.expires_at_ms or None,
+        snapshot_number=volume.snapshot_number or None,
         move=codec.to_message(volume.move, objects_pb2.VolumeMove) if volume.move is not None else None,
         protection=codec.to_message(volume.protection, objects_pb2.VolumeProtection) if volume.protection else None,
         switch=codec.to_message(volume.switch, objects_pb2.VolumeSwitch) if volume.switch else None,

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
-from cloudless.core.model import HeldVolume, VolumeRecord
+from cloudless.core.model import HeldVolume, UndoSnapshot, VolumeRecord
 from cloudless.core.volumes.lifecycle_operations import adopt, delete, release
 from cloudless.core.volumes.status import list_volumes
 from cloudless.core.volumes.task_binding import describe_newer_copy
@@ -87,6 +87,18 @@ def test_a_copy_of_a_disk_is_not_deleted_instead_of_the_volume_nor_the_other_way
     assert not stage.cluster.commit([delete(view, *PLACE, 1, other).change])
     assert stage.volume() == volume
     assert delete(view, *PLACE, 1).node_ids == (volume.node_id,)
+
+
+def test_the_copy_that_a_rollback_has_set_aside_is_listed_with_its_snapshot():
+    stage = DataStage.holding()
+    volume = stage.volume()
+    snapshot = UndoSnapshot(number=3, id="s", source_id="failed", directory_id="failed", expires_at_ms=DAY_MS)
+    stage.cluster.put(keys.volume(*PLACE), replace(volume, undo_snapshots=(snapshot,)))
+    stage.hold(volume.node_id, held(volume.id), held("failed"), held("old"))
+    listed = [
+        (status.id, status.snapshot_number, status.expires_at_ms) for status in list_volumes(stage.cluster.machine)
+    ]
+    assert listed[1:] == [("failed", 3, DAY_MS), ("old", 0, 0)]
 
 
 def test_a_volume_with_an_old_copy_is_deleted_only_by_who_says_which():
