@@ -13,6 +13,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 # glibc before 2.36 has no wrappers for these system calls. Their numbers are the same on x86, Arm and RISC-V.
 _PIDFD_SEND_SIGNAL = 424
 _PIDFD_OPEN = 434
+_PIDFD_GETFD = 438
 _MFD_CLOEXEC = 1
 
 
@@ -23,6 +24,15 @@ def open_pidfd(pid: int) -> int:
 
 def signal_pidfd(pidfd: int, number: int) -> None:
     _call_kernel(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def copy_descriptor(pid: int, descriptor: int) -> int:
+    """Duplicate a descriptor of another process. This requires Linux 5.6 and the permission to trace the process."""
+    pidfd = open_pidfd(pid)
+    try:
+        return _call_kernel(_PIDFD_GETFD, pidfd, descriptor, 0)
+    finally:
+        os.close(pidfd)
 
 
 def create_memfd(name: str) -> int:

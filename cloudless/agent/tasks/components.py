@@ -38,6 +38,7 @@ from cloudless.agent.tasks.orphans import Orphans
 from cloudless.agent.tasks.port_allocator import ResolvePorts, resolve_ports
 from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.probes import Prober
+from cloudless.agent.tasks.progress_watch import ProgressWatch
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.rollout_overlap import OverlapGuard
 from cloudless.agent.tasks.runner import TaskRunner
@@ -45,6 +46,7 @@ from cloudless.agent.tasks.sidecars import Sidecars
 from cloudless.agent.tasks.volumes.deletion import VolumeDeleter
 from cloudless.agent.tasks.volumes.locks import VolumeLocks
 from cloudless.core.tasks.gpus import Gpu
+from cloudless.core.tasks.state_machine import observe
 from cloudless.core.tasks.state_machine_types import (
     Accessed,
     LocalTask,
@@ -177,6 +179,20 @@ class TaskComponents:
             self._background.spawn,
             self._discovery.before_ready,
         )
+        self._progress = ProgressWatch(
+            self._clock,
+            self._tasks,
+            self._settings.data_dir,
+            self._probes,
+            self._list_declared_paths,
+            self._background.spawn,
+            lambda task_id: self.runner.report_again(task_id),
+        )
+        self._probes.is_migrating = self._progress.is_working
+
+    def _list_declared_paths(self, task: LocalTask) -> tuple[str, ...]:
+        report = observe(task, node_id=self._settings.node_id, host="")
+        return self._mounts.annotate(report).declared_paths if self._mounts is not None else ()
 
     def _build_stopper(self) -> Stopper:
         return Stopper(
@@ -206,6 +222,7 @@ class TaskComponents:
             get_task_lock=lambda task_id: self.runner.get_lock(task_id),
             on_removed=(
                 self._probes.forget,
+                self._progress.forget,
                 self._starter.forget,
                 self._sidecars.forget,
                 self._prefetcher.forget,
@@ -243,6 +260,7 @@ class TaskComponents:
                 self._gpus,
                 self._prefetcher,
                 self._baselines,
+                self._progress,
                 self._accesses,
                 lambda: self.runner.fences,
             ),
@@ -253,4 +271,5 @@ class TaskComponents:
             probes=self._probes,
             baselines=self._baselines,
             discovery=self._discovery,
+            progress=self._progress,
         )

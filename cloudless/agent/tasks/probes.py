@@ -36,6 +36,7 @@ from cloudless.core.tasks.probes import (
     evaluate_probe,
     first_try_s,
     is_port_check,
+    measure_grant_s,
     merge_image_healthcheck,
     next_try_s,
     probes_of,
@@ -50,6 +51,7 @@ STALL_THRESHOLD_S = 1.0
 """A timeout that is detected this late is attributed to the agent instead of the task."""
 START_TIMEOUT_S = 60.0
 """If the executor has not started a probe command within this time, the result is unknown."""
+CHECK_LOG_MAX = 64
 IMAGE_RETRY_S = 1.0
 """The delay between attempts to read the image's HEALTHCHECK while the executor is unavailable."""
 
@@ -76,6 +78,22 @@ class ProbeTarget:
 
 
 @dataclass(slots=True)
+class CheckLog:
+    """The checks of a task that is starting, whose queries and writes are not the work of a migration.
+
+    `ended` has the start, the end and whether it timed out for the latest checks. `granted_until_s` is the end of the
+    time that the settings of the probes allow for the start.
+    """
+
+    running: int = 0
+    ended: list[tuple[float, float, bool]] = field(default_factory=list)
+    granted_until_s: float = 0.0
+
+    def is_idle(self, since_s: float) -> bool:
+        return not self.running and all(ended_s <= since_s for _, ended_s, _ in self.ended[-1:])
+
+
+@dataclass(slots=True)
 class _Loops:
     """The probe loops of one task attempt. `suspensions` counts how often they were suspended."""
 
@@ -84,6 +102,7 @@ class _Loops:
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     required_pages: tuple[Route, ...] = ()
     suspensions: int = 0
+    log: CheckLog = field(default_factory=CheckLog)
     is_passing: bool = False
     """The latest readiness verdict. `is_ready` follows it only after it has been journaled."""
 
@@ -93,7 +112,8 @@ class Prober:
 
     `find` returns a task's probe target, or None if the task cannot be probed. `on_result` receives each result.
     `before_ready` is awaited before a successful readiness result is delivered. While `is_docker_failing` is set, the
-    failures of containers do not use up their `ReadinessBudget`.
+    failures of containers do not use up their `ReadinessBudget`. A liveness probe does not fail a task for which
+    `is_migrating` returns true.
     """
 
     def __init__(
@@ -114,6 +134,7 @@ class Prober:
         self._loops: dict[str, _Loops] = {}
         self._closed = False
         self.is_docker_failing = False
+        self.is_migrating: Callable[[LocalTask], bool] = lambda task: False
         self._suspended: Collection[str] = ()
         self.results: Counter[tuple[ProbePurpose, ProbeAnswer]] = Counter()
 
@@ -130,6 +151,10 @@ class Prober:
         if probes:
             tasks = [self._spawn(self._probe(task, purpose, probe)) for purpose, probe in probes]
             self._loops[task.id] = _Loops(task.attempt, task.ready, tasks, pages)
+
+    def get_check_log(self, task_id: str) -> CheckLog:
+        loops = self._loops.get(task_id)
+        return loops.log if loops else CheckLog()
 
     def forget(self, task_id: str) -> None:
         """Stop probing a task."""
@@ -169,13 +194,16 @@ class Prober:
         budget = ReadinessBudget(probe, has_passed=purpose is ProbePurpose.LIVENESS or task.ready)
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
         ports, retry_quickly = PortWatch(task, self._clock), False
+        loops.log.granted_until_s = max(loops.log.granted_until_s, task.attempt_started_s + measure_grant_s(probe))
         while True:
             waiting_since_s, suspensions = self._clock.monotonic_s(), loops.suspensions
             await self._wait_for_check(task, due_s, ports if retry_quickly else None)
             started_s = self._clock.monotonic_s()
             due_s = min(due_s, started_s)
             wait_s = max(0.0, due_s - waiting_since_s)
-            result = await self._check_unless_suspended(task, probe, loops)
+            result = await self._check_and_log(task, probe, loops)
+            if purpose is ProbePurpose.LIVENESS and result.answer is ProbeAnswer.FAILURE and self.is_migrating(task):
+                result = CheckResult(ProbeAnswer.UNKNOWN, "the task is migrating data")
             counts = count(counts, result.answer)
             is_counted, failure = self._counts_as_failure(task, result), ""
             if is_counted:
@@ -221,6 +249,16 @@ class Prober:
                 with suppress(NotFound, ExecutorError):
                     return await target.executor.find_healthcheck(task.id, task.attempt)
             await self._clock.sleep(IMAGE_RETRY_S)
+
+    async def _check_and_log(self, task: LocalTask, probe: Probe, loops: _Loops) -> CheckResult:
+        log, started_s = loops.log, self._clock.monotonic_s()
+        log.running += 1
+        result = await self._check_unless_suspended(task, probe, loops)
+        log.running -= 1
+        ended_s = self._clock.monotonic_s()
+        check = started_s, ended_s, ended_s - started_s >= probe.timeout_s
+        log.ended = [] if loops.is_ready else [*log.ended[1 - CHECK_LOG_MAX :], check]
+        return result
 
     async def _check_unless_suspended(self, task: LocalTask, probe: Probe, loops: _Loops) -> CheckResult:
         if (target := self._find(task)) is None:

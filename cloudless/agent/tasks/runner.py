@@ -43,6 +43,7 @@ from cloudless.agent.tasks.log_hooks import LogHooks
 from cloudless.agent.tasks.orphans import Orphans
 from cloudless.agent.tasks.port_discovery import PortDiscovery
 from cloudless.agent.tasks.probes import Prober
+from cloudless.agent.tasks.progress_watch import ProgressWatch
 from cloudless.agent.tasks.report_buffer import redact_failure
 from cloudless.agent.tasks.sidecars import Sidecars, build_interruption
 from cloudless.agent.tasks.telemetry import TransitionLog
@@ -115,6 +116,7 @@ class TaskRunner:
     baselines: BaselineProber
     probes: Prober
     discovery: PortDiscovery
+    progress: ProgressWatch
 
     def __post_init__(self) -> None:
         self.fences = FenceHooks()
@@ -196,7 +198,7 @@ class TaskRunner:
         self.post_event(task_id, StatusMessageChanged(attempt, note, reason_code))
 
     def report_again(self, task_id: str) -> None:
-        """Send a new report for a running task after its mount details, prefetch status or baseline have changed."""
+        """Send a new report for a running task after its mount details, prefetch, baseline or progress have changed."""
         self.post_event(task_id, Annotated())
 
     def _adopt(self, instances: Iterable[Instance], executors: Collection[str]) -> None:
@@ -342,6 +344,7 @@ class TaskRunner:
         self.fences.after_step(before, after)
         self.prefetcher.update(after)
         self.baselines.update(after)
+        self.progress.update(after)
         for action in actions:
             self._execute_action(after, action)
         if self.find_executor(task_id) is not None:

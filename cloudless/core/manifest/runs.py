@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cloudless.core.cron import parse_cron, parse_time_zone
 from cloudless.core.model import Limits, PreDeployStep, RestartCondition, SecurityContext, WorkloadMode, WorkloadSpec
+from cloudless.core.model.run import STEP_TIMEOUT_S
 from cloudless.core.tasks.image_name import find_image_name_error
 from cloudless.core.text.field_reader import Fields
 from cloudless.errors import UserError
@@ -30,11 +31,12 @@ def _read_validated(fields: Fields, name: str, validate: Callable[[str], object]
     return " ".join(text.split())
 
 
-def check_step(step: PreDeployStep, fields: Fields, earlier: list[PreDeployStep]) -> None:
+def check_step(step: PreDeployStep, fields: Fields, earlier: list[PreDeployStep]) -> PreDeployStep:
     if not (step.command or step.args or step.image):
         fields.problems.add(fields.path, "must set `command`, `args` or `image`")
     if step.image and (error := find_image_name_error(step.image)):
         fields.problems.add(fields.at("image"), error)
+    return replace(step, has_explicit_timeout=fields.peek("timeout") is not None and step.timeout_s == STEP_TIMEOUT_S)
 
 
 def check_runs(spec: WorkloadSpec, fields: Fields) -> None:

@@ -164,6 +164,7 @@ from cloudless.core.model.task import (
     PrefetchStatus,
     TaskDesired,
     TaskObserved,
+    TaskProgress,
     TaskSpec,
     TaskState,
 )
@@ -353,6 +354,7 @@ __all__ = [
     "TaintEffect",
     "TaskDesired",
     "TaskObserved",
+    "TaskProgress",
     "TaskSpec",
     "TaskState",
     "TokenRecord",

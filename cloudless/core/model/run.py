@@ -11,6 +11,9 @@ from enum import Enum
 
 from cloudless.core.model.unknown_fields import Evolving, Record
 
+STEP_TIMEOUT_S = 300.0
+"""How long a pre-deploy step without a `timeout` may run without progress."""
+
 
 class OverlapPolicy(Enum):
     """What happens to a run that is due while the previous run is still active."""
@@ -33,7 +36,11 @@ class RunSchedule(Evolving):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreDeployStep(Evolving):
-    """A command that must succeed before a new template gets replicas. Empty fields use the template's values."""
+    """A command that must succeed before a new template gets replicas. Empty fields use the template's values.
+
+    `has_explicit_timeout` distinguishes a `timeout` that equals the default from an omitted one. It is not compared,
+    because older records lack it, and adding it must not replace any task.
+    """
 
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()
@@ -45,8 +52,13 @@ class PreDeployStep(Evolving):
     run_as_user_name: str = ""
     run_as_group: int | None = None
     run_as_group_name: str = ""
-    timeout_s: float = 300.0
+    timeout_s: float = STEP_TIMEOUT_S
     registry_digest: str = ""
+    has_explicit_timeout: bool = field(default=False, compare=False)
+
+    @property
+    def has_default_timeout(self) -> bool:
+        return self.timeout_s == STEP_TIMEOUT_S and not self.has_explicit_timeout
 
 
 class RunTrigger(Enum):
@@ -78,6 +90,7 @@ class Run(Evolving):
     - `step` is the position of a pre-deploy step, starting at 1.
     - `elapsed_ms` is the time that counted toward the timeout at `checkpoint_ms`, on the clock of the leader of
       `checkpoint_term`.
+    - `has_idle_timeout` means that the timeout restarts whenever the task makes progress.
     """
 
     number: int = 0
@@ -101,6 +114,7 @@ class Run(Evolving):
     checkpoint_ms: int = 0
     checkpoint_term: int = 0
     reason_code: str = ""
+    has_idle_timeout: bool = False
 
     @property
     def active(self) -> bool:

@@ -59,6 +59,33 @@ class TaskState(Enum):
     STOPPED = "STOPPED"
 
 
+class TaskProgress(Enum):
+    """Whether a starting task or a pre-deploy step is migrating data (`core.tasks.migration_progress`).
+
+    NONE       the task has not worked recently, or is not observed
+    MEASURING  the agent has not observed the task for long enough
+    GRANTED    the task has not worked recently, but its probes allow it more time to start
+    VOLUME     the task has recently written to a volume
+    DATABASE   the task has recently worked in a database
+    FINISHED   the task has worked until it became ready
+    """
+
+    NONE = "NONE"
+    MEASURING = "MEASURING"
+    GRANTED = "GRANTED"
+    VOLUME = "VOLUME"
+    DATABASE = "DATABASE"
+    FINISHED = "FINISHED"
+
+    @property
+    def is_working(self) -> bool:
+        return self in (TaskProgress.VOLUME, TaskProgress.DATABASE)
+
+    @property
+    def may_be_working(self) -> bool:
+        return self.is_working or self is TaskProgress.MEASURING
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskSpec(Evolving):
     """The immutable specification that an agent needs to run a task.
@@ -164,6 +191,7 @@ class TaskDesired(Record):
     - `owner_task_id` is the task whose namespaces a sidecar joins, or "" if the task is not a sidecar.
     - `overlapped_task_id` is the task that this task replaces, if both may write to the same volumes for a while.
     - `run` is the number of the run that the task executes, or 0 if the task is a replica.
+    - `step` is the position of the pre-deploy step that the task executes, or 0.
     - `prefetch` is the image that the node must fetch before this task is stopped for an update.
     - `protected_volume_ids` lists the directories that belong in the node's Btrfs pool.
     - `fence` is set if the task mounts a volume with automatic failover.
@@ -216,6 +244,7 @@ class TaskDesired(Record):
     required_pages: tuple[Route, ...] = ()
     discards_container: bool = False
     next_node_id: str = ""
+    step: int = 0
 
     def give_up(self, reason: str, now_ms: int) -> TaskDesired:
         """Stop the task without waiting for its node. This replaces the reason of an earlier stop."""
@@ -305,6 +334,7 @@ class TaskObserved(Record):
     baseline: PageBaseline | None = None
     was_ready: bool = False
     access_mark: str = ""
+    progress: TaskProgress = TaskProgress.NONE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,7 +25,8 @@ Timestamps in the status come from the leader's wall clock, which does not jump 
 status from another term first rebases its timers onto its own clock, so the clocks of two machines are never compared.
 The time since the last write is lost. This is at most a quarter of the deadline, because the status is rewritten at
 that interval. The deadline is suspended while a rollout is paused, awaits promotion or waits between two batches, and
-while a volume of the workload is moving to another node.
+while a volume of the workload is moving to another node. A migration that is making progress restarts the deadline, and
+it does not expire during the time that the probes of a new task grant (`migrations`).
 """
 
 from __future__ import annotations
@@ -35,6 +36,12 @@ from dataclasses import dataclass, replace
 
 from cloudless.core import keys
 from cloudless.core.model import RevisionRecord, RolloutPhase, RolloutRecord, RolloutStrategy, WorkloadRecord
+from cloudless.core.orchestration.migrations import (
+    describe_ongoing_work,
+    find_data_operation_end_ms,
+    find_migration,
+    has_time_left,
+)
 from cloudless.core.orchestration.revisions import StoredRollout, find_revision, find_rollout, restore_revision
 from cloudless.core.orchestration.rollout_limits import (
     NO_LIMITS,
@@ -67,6 +74,7 @@ PROGRESS_WRITE_INTERVAL_MS = 2_000
 """The minimum interval between progress writes. Progress that is not written yet still prevents a timeout."""
 CHECKPOINTS = 4
 """The number of status writes per deadline or batch delay, which limits the time lost in a leader change."""
+CRASH_LOOP_MIN = 2
 BLOCKERS_LENGTH_MAX = 400
 """The maximum number of characters of the blocker description that are stored in the rollout status."""
 _NO_DEADLINE_IN = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION, RolloutPhase.FAILED)
@@ -169,15 +177,17 @@ def plan_rollout(
         if after is not status:  # The deadline restarts now.
             return RolloutStep(_write_status(view, workload, replace(after, awaits_others=True), stamp, reason))
         limits = RolloutLimits(0, _find_fallback(record, status, inventory), awaits_dependencies=True)
+        status = replace(status, progress_at_ms=_find_deadline_start_ms(view, record, status, stamp.now_ms))
         return replace(_await_dependencies(record, status, counts, awaited, stamp.now_ms), limits=limits)
     if status.awaits_others:
         resumed = _enter_phase(
             replace(status, awaits_others=False), _Phase.PROGRESSING, _REPLACING, counts, stamp.now_ms
         )
         return RolloutStep(_write_status(view, workload, resumed, stamp, "all dependencies are met"))
-    if _is_deadline_active(record, status) and has_move(view, record.namespace, record.name):
-        status = replace(status, progress_at_ms=stamp.now_ms)
-    if _is_overdue(record, status, counts, stamp.now_ms):
+    if _is_deadline_active(record, status):
+        status = replace(status, progress_at_ms=_find_deadline_start_ms(view, record, status, stamp.now_ms))
+    occupants = (occupant for slot in inventory.slots.values() for occupant in slot.occupants)
+    if _is_overdue(record, status, counts, stamp.now_ms) and not has_time_left(occupants):
         return RolloutStep(None, build_rollout_limits(record, status, replicas), overdue=True)
     after = _next_status(record, status, counts, stamp.now_ms)
     if after is not status:
@@ -432,6 +442,14 @@ def _write_status(view: View, workload: Workload, status: RolloutRecord, stamp: 
 # --- failure and rollback ---
 
 
+def _find_deadline_start_ms(view: View, record: WorkloadRecord, status: RolloutRecord, now_ms: int) -> int:
+    """A task that keeps crashing does not restart the deadline, even if each of its attempts does some work."""
+    migration = find_migration(view, record)
+    if has_move(view, record.namespace, record.name) or (migration and migration.crashes < CRASH_LOOP_MIN):
+        return now_ms
+    return max(status.progress_at_ms, find_data_operation_end_ms(view, record, now_ms))
+
+
 def _is_overdue(record: WorkloadRecord, status: RolloutRecord, counts: RolloutCounts, now_ms: int) -> bool:
     if (
         not _is_deadline_active(record, status)
@@ -498,7 +516,11 @@ def find_rollback_in_s(view: View, record: WorkloadRecord, now_ms: int) -> int |
     stored = find_rollout(view, record)
     if stored is None or stored.record.rollout != record.rollout_generation or stored.record.phase is _Phase.COMPLETED:
         return None
-    if stored.record.awaits_others or has_move(view, record.namespace, record.name):
+    if (
+        stored.record.awaits_others
+        or has_move(view, record.namespace, record.name)
+        or describe_ongoing_work(view, record)
+    ):
         return None
     status, deadline_s = stored.record, record.spec.rollout.progress_deadline_s
     if (
@@ -582,7 +604,8 @@ def _next_check_s(record: WorkloadRecord, status: RolloutRecord, counts: Rollout
         timers_ms.append(status.at_ms + PROGRESS_WRITE_INTERVAL_MS - now_ms)
     if _is_deadline_active(record, status):
         overdue_ms = status.progress_at_ms + int(record.spec.rollout.progress_deadline_s * 1000)
-        timers_ms.append(overdue_ms - now_ms)
+        if overdue_ms > now_ms:  # Otherwise, a task has time left, and its next report ends the wait.
+            timers_ms.append(overdue_ms - now_ms)
     if _is_timer_running(record, status):
         timers_ms.append(status.at_ms + _checkpoint_ms(record, status) - now_ms)
     return max(0.0, min(timers_ms) / 1000) if timers_ms else None

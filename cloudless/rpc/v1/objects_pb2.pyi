@@ -678,6 +678,44 @@ TASK_STATE_FAILED: TaskState.ValueType  # 7
 TASK_STATE_STOPPED: TaskState.ValueType  # 8
 Global___TaskState: _TypeAlias = TaskState  # noqa: Y015
 
+class _TaskProgress:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _TaskProgressEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TaskProgress.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    TASK_PROGRESS_UNSPECIFIED: _TaskProgress.ValueType  # 0
+    TASK_PROGRESS_NONE: _TaskProgress.ValueType  # 1
+    """Default. The task has not worked recently, or is not observed."""
+    TASK_PROGRESS_MEASURING: _TaskProgress.ValueType  # 2
+    """The agent has not observed the task for long enough."""
+    TASK_PROGRESS_GRANTED: _TaskProgress.ValueType  # 3
+    """The task has not worked recently, but its probes allow it more time to start."""
+    TASK_PROGRESS_VOLUME: _TaskProgress.ValueType  # 4
+    """The task has recently written to a volume."""
+    TASK_PROGRESS_DATABASE: _TaskProgress.ValueType  # 5
+    """The task has recently worked in a database."""
+    TASK_PROGRESS_FINISHED: _TaskProgress.ValueType  # 6
+    """The task has worked until it became ready."""
+
+class TaskProgress(_TaskProgress, metaclass=_TaskProgressEnumTypeWrapper):
+    """Whether a starting task or a pre-deploy step is migrating data."""
+
+TASK_PROGRESS_UNSPECIFIED: TaskProgress.ValueType  # 0
+TASK_PROGRESS_NONE: TaskProgress.ValueType  # 1
+"""Default. The task has not worked recently, or is not observed."""
+TASK_PROGRESS_MEASURING: TaskProgress.ValueType  # 2
+"""The agent has not observed the task for long enough."""
+TASK_PROGRESS_GRANTED: TaskProgress.ValueType  # 3
+"""The task has not worked recently, but its probes allow it more time to start."""
+TASK_PROGRESS_VOLUME: TaskProgress.ValueType  # 4
+"""The task has recently written to a volume."""
+TASK_PROGRESS_DATABASE: TaskProgress.ValueType  # 5
+"""The task has recently worked in a database."""
+TASK_PROGRESS_FINISHED: TaskProgress.ValueType  # 6
+"""The task has worked until it became ready."""
+Global___TaskProgress: _TypeAlias = TaskProgress  # noqa: Y015
+
 class _Severity:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -5848,6 +5886,7 @@ class TaskDesired(_message.Message):
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
     NEXT_NODE_ID_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5898,6 +5937,8 @@ class TaskDesired(_message.Message):
     """The agent removes the task's container as soon as the task has terminated, to free disk space."""
     next_node_id: _builtins.str
     """The node that downloads the task's image before the task stops and is replaced there."""
+    step: _builtins.int
+    """The position of the pre-deploy step that the task executes, or 0."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -5976,10 +6017,11 @@ class TaskDesired(_message.Message):
         required_pages: _abc.Iterable[Global___Route] | None = ...,
         discards_container: _builtins.bool = ...,
         next_node_id: _builtins.str = ...,
+        step: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "step", b"step", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6166,6 +6208,7 @@ class TaskObserved(_message.Message):
     BASELINE_FIELD_NUMBER: _builtins.int
     WAS_READY_FIELD_NUMBER: _builtins.int
     ACCESS_MARK_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     sequence: _builtins.int
@@ -6199,6 +6242,7 @@ class TaskObserved(_message.Message):
     """Whether the task has been ready in any attempt."""
     access_mark: _builtins.str
     """An opaque value that changes whenever a user may have accessed the task. Empty if that is unknown."""
+    progress: Global___TaskProgress.ValueType
     @_builtins.property
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     @_builtins.property
@@ -6264,10 +6308,11 @@ class TaskObserved(_message.Message):
         baseline: Global___PageBaseline | None = ...,
         was_ready: _builtins.bool = ...,
         access_mark: _builtins.str = ...,
+        progress: Global___TaskProgress.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "baseline", b"baseline", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "access_mark", b"access_mark", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id", "was_ready", b"was_ready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "access_mark", b"access_mark", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "progress", b"progress", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id", "was_ready", b"was_ready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015
@@ -8834,6 +8879,7 @@ class PreDeployStep(_message.Message):
     RUN_AS_GROUP_NAME_FIELD_NUMBER: _builtins.int
     TIMEOUT_S_FIELD_NUMBER: _builtins.int
     REGISTRY_DIGEST_FIELD_NUMBER: _builtins.int
+    HAS_EXPLICIT_TIMEOUT_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     image_digest: _builtins.str
     working_dir: _builtins.str
@@ -8844,6 +8890,8 @@ class PreDeployStep(_message.Message):
     timeout_s: _builtins.float
     registry_digest: _builtins.str
     """The digest that the registry tag in `image` is pinned to. It is set by the cluster."""
+    has_explicit_timeout: _builtins.bool
+    """Distinguishes a `timeout` that equals the default from an omitted one, which only limits the time without progress."""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -8865,10 +8913,11 @@ class PreDeployStep(_message.Message):
         run_as_group_name: _builtins.str = ...,
         timeout_s: _builtins.float | None = ...,
         registry_digest: _builtins.str = ...,
+        has_explicit_timeout: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "run_as_group", b"run_as_group", "run_as_user", b"run_as_user", "timeout_s", b"timeout_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "image", b"image", "image_digest", b"image_digest", "registry_digest", b"registry_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group", "_run_as_user", b"_run_as_user", "_timeout_s", b"_timeout_s", "args", b"args", "command", b"command", "env", b"env", "has_explicit_timeout", b"has_explicit_timeout", "image", b"image", "image_digest", b"image_digest", "registry_digest", b"registry_digest", "run_as_group", b"run_as_group", "run_as_group_name", b"run_as_group_name", "run_as_user", b"run_as_user", "run_as_user_name", b"run_as_user_name", "timeout_s", b"timeout_s", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__run_as_group: _TypeAlias = _typing.Literal["run_as_group"]  # noqa: Y015
     _WhichOneofArgType__run_as_group: _TypeAlias = _typing.Literal["_run_as_group", b"_run_as_group"]  # noqa: Y015
@@ -8910,6 +8959,7 @@ class Run(_message.Message):
     CHECKPOINT_MS_FIELD_NUMBER: _builtins.int
     CHECKPOINT_TERM_FIELD_NUMBER: _builtins.int
     REASON_CODE_FIELD_NUMBER: _builtins.int
+    HAS_IDLE_TIMEOUT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     trigger: Global___RunTrigger.ValueType
     state: Global___RunState.ValueType
@@ -8931,6 +8981,8 @@ class Run(_message.Message):
     checkpoint_term: _builtins.int
     reason_code: _builtins.str
     """Identifies `message` for programs. Empty for most messages."""
+    has_idle_timeout: _builtins.bool
+    """Whether the timeout restarts whenever the task makes progress."""
     @_builtins.property
     def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -8957,10 +9009,11 @@ class Run(_message.Message):
         checkpoint_ms: _builtins.int = ...,
         checkpoint_term: _builtins.int = ...,
         reason_code: _builtins.str = ...,
+        has_idle_timeout: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "message", b"message", "node_id", b"node_id", "number", b"number", "reason_code", b"reason_code", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "args", b"args", "checkpoint_ms", b"checkpoint_ms", "checkpoint_term", b"checkpoint_term", "created_at_ms", b"created_at_ms", "due_ms", b"due_ms", "elapsed_ms", b"elapsed_ms", "exit_code", b"exit_code", "finished_at_ms", b"finished_at_ms", "has_idle_timeout", b"has_idle_timeout", "message", b"message", "node_id", b"node_id", "number", b"number", "reason_code", b"reason_code", "rollout", b"rollout", "skipped_from_ms", b"skipped_from_ms", "started_at_ms", b"started_at_ms", "state", b"state", "step", b"step", "task_id", b"task_id", "timeout_s", b"timeout_s", "trigger", b"trigger", "while_stopped", b"while_stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015

@@ -1593,6 +1593,7 @@ class GetRolloutResponse(_message.Message):
     REASON_CODES_FIELD_NUMBER: _builtins.int
     WAIT_FIELD_NUMBER: _builtins.int
     START_FAILED_FIELD_NUMBER: _builtins.int
+    ONGOING_WORK_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
     crashing: _builtins.str
@@ -1627,6 +1628,10 @@ class GetRolloutResponse(_message.Message):
     """With `rollout.rollbackRelease`, why a new task has used up the retries of its readiness probe."""
     start_failed: _builtins.bool
     """The task that `crashing` and `last_crash` describe has failed to start, so it has no output."""
+    ongoing_work: _builtins.str
+    """Describes the work for which the rollout waits without a deadline: a migration that is making progress, a restore
+    point or a rollback of data.
+    """
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -1679,10 +1684,11 @@ class GetRolloutResponse(_message.Message):
         reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         wait: Global___RolloutWait | None = ...,
         start_failed: _builtins.bool | None = ...,
+        ongoing_work: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015
@@ -1692,6 +1698,8 @@ class GetRolloutResponse(_message.Message):
     _WhichOneofArgType__crashes: _TypeAlias = _typing.Literal["_crashes", b"_crashes"]  # noqa: Y015
     _WhichOneofReturnType__last_crash: _TypeAlias = _typing.Literal["last_crash"]  # noqa: Y015
     _WhichOneofArgType__last_crash: _TypeAlias = _typing.Literal["_last_crash", b"_last_crash"]  # noqa: Y015
+    _WhichOneofReturnType__ongoing_work: _TypeAlias = _typing.Literal["ongoing_work"]  # noqa: Y015
+    _WhichOneofArgType__ongoing_work: _TypeAlias = _typing.Literal["_ongoing_work", b"_ongoing_work"]  # noqa: Y015
     _WhichOneofReturnType__prefetch_error: _TypeAlias = _typing.Literal["prefetch_error"]  # noqa: Y015
     _WhichOneofArgType__prefetch_error: _TypeAlias = _typing.Literal["_prefetch_error", b"_prefetch_error"]  # noqa: Y015
     _WhichOneofReturnType__readiness_failure: _TypeAlias = _typing.Literal["readiness_failure"]  # noqa: Y015
@@ -1712,6 +1720,8 @@ class GetRolloutResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__crashes) -> _WhichOneofReturnType__crashes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_crash) -> _WhichOneofReturnType__last_crash | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__ongoing_work) -> _WhichOneofReturnType__ongoing_work | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__prefetch_error) -> _WhichOneofReturnType__prefetch_error | None: ...
     @_typing.overload

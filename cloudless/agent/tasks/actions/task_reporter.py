@@ -11,6 +11,7 @@ from cloudless.agent.tasks.home_pages import BaselineProber
 from cloudless.agent.tasks.images.prefetcher import ImagePrefetcher
 from cloudless.agent.tasks.lifecycle_hooks import FenceHooks
 from cloudless.agent.tasks.mount_sources import TaskMounts
+from cloudless.agent.tasks.progress_watch import ProgressWatch
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.core.tasks.state_machine import observe
 from cloudless.core.tasks.state_machine_types import (
@@ -29,6 +30,7 @@ class TaskReporter:
     gpus: GpuAllocator
     prefetcher: ImagePrefetcher
     baselines: BaselineProber
+    progress: ProgressWatch
     accesses: AccessTracker
     get_fences: Callable[[], FenceHooks]
 
@@ -36,6 +38,7 @@ class TaskReporter:
         host = self.settings.advertise_address.rpartition(":")[0]
         report = observe(task, node_id=self.settings.node_id, host=host)
         report = replace(report, access_mark=self.accesses.get_mark(task.id))
+        report = replace(report, progress=self.progress.find(task))
         if self.mounts is not None:
             report = self.mounts.annotate(report)
         if fence := self.get_fences().find_acknowledged(task.id):

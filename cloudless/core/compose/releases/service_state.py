@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.core.compose.releases.services import get_service_name, list_awaited_jobs, list_services, map_released
-from cloudless.core.model import RestartCondition, RolloutPhase, RolloutRecord, TaskState, WorkloadRecord
+from cloudless.core.model import RestartCondition, RolloutPhase, RolloutRecord, TaskProgress, TaskState, WorkloadRecord
+from cloudless.core.orchestration.migrations import find_migration, get_progress, list_own_migrations
 from cloudless.core.orchestration.prefetch.prefetch_status import list_prefetch_failures
 from cloudless.core.orchestration.restart_backoff import describe_exit, has_failed_to_start
 from cloudless.core.orchestration.revisions import find_rollout, is_rollout_complete
@@ -57,6 +58,11 @@ class ServiceState:
         return [occupant for occupant in self.occupants if not occupant.outdated]
 
     @property
+    def migrations(self) -> list[Task]:
+        """The steps and new tasks that are making progress."""
+        return list_own_migrations(self.view, self.record)
+
+    @property
     def rollout(self) -> RolloutRecord | None:
         """The status of the newest rollout, once the leader has recorded it."""
         stored = find_rollout(self.view, self.record)
@@ -96,13 +102,15 @@ class ServiceState:
             return Failure("was not started", error)
         if error := find_pre_deploy_error(self.view, self.record):
             return Failure("has a failed pre-deploy step", error)
-        if failure := self._find_exit() or self._find_failing_task():
+        if failure := self._find_exit():
+            return failure
+        if (failure := self._find_failing_task()) and not find_migration(self.view, self.record):
             return failure
         if errors := list_prefetch_failures(self.view, self.inventory):
             return Failure("cannot fetch its new image", errors[0])
         if self.rollout is not None and self.rollout.phase is RolloutPhase.FAILED:
             has_recovered = self.record.spec.rollout.rollback_release and self._is_rolled_out()
-            return None if has_recovered else Failure(DEADLINE_MISSED, self.rollout.reason)
+            return None if has_recovered or self.migrations else Failure(DEADLINE_MISSED, self.rollout.reason)
         return None
 
     def _is_rolled_out(self) -> bool:
@@ -129,12 +137,19 @@ class ServiceState:
 
     def _find_failing_task(self) -> Failure | None:
         for task in (occupant.task for occupant in self.new_occupants if not occupant.available):
+            if get_progress(task) is TaskProgress.MEASURING or _has_just_migrated(task):
+                continue
             if self.record.spec.rollout.rollback_release and task.observed and task.observed.readiness_failure:
                 return Failure("is not ready", task.observed.readiness_failure, task)
             if task.crashes >= CRASHES_MIN:
                 summary = "cannot start" if has_failed_to_start(task) else "keeps crashing"
                 return Failure(summary, describe_exit(task).partition(";")[0], task)  # omit the next restart
         return None
+
+
+def _has_just_migrated(task: Task) -> bool:
+    """Crashes before a migration, as while its database was starting, do not fail the task that has completed it."""
+    return get_progress(task) is TaskProgress.FINISHED and task.observed is not None and task.observed.ready
 
 
 def observe_services(view: View, namespace: str, number: int, now_ms: int) -> dict[str, ServiceState]:

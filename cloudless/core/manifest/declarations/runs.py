@@ -80,7 +80,14 @@ _STEP = Record(
             docker_only=True,
             label="name or number",
         ),
-        Field("timeout", "timeout_s", _TIMEOUT, "How long the step may take before it fails, or 0 for no limit."),
+        Field(
+            "timeout",
+            "timeout_s",
+            _TIMEOUT,
+            "How long the step may take before it fails, or 0 for no limit.",
+            written=lambda step: not step.has_default_timeout,
+            default_label="5 minutes without [progress](releases.md#long-migrations)",
+        ),
     ),
 )
 

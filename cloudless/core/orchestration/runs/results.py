@@ -4,7 +4,8 @@ A run is never repeated, because its command may have had an effect. A run on an
 its timeout.
 
 Timeouts never compare the clocks of two machines. The leader stores the elapsed time at checkpoints, and the next
-leader continues from the last checkpoint. A leader change can therefore extend a timeout, but never shortens it.
+leader continues from the last checkpoint. A leader change can therefore extend a timeout, but never shortens it. The
+default timeout of a pre-deploy step limits only the time without progress.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from dataclasses import replace
 
 from cloudless.core.model import TaskObserved, TaskState, WorkloadRecord
 from cloudless.core.model.run import Run, RunState, RunTrigger
+from cloudless.core.orchestration.migrations import find_data_operation_end_ms, find_migration, get_progress
 from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.restart_backoff import describe_exit
 from cloudless.core.orchestration.sidecars.owner_binding import find_lost_owner
@@ -21,6 +23,7 @@ from cloudless.core.orchestration.task_transactions import DecisionStamp
 from cloudless.core.orchestration.volumes.image_volumes import find_lost_image_volume
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.releases import is_rollback
 from cloudless.core.text.durations import format_duration
 from cloudless.core.volumes.task_binding import find_stop_reason
 
@@ -38,12 +41,15 @@ def evaluate_run(view: View, record: WorkloadRecord, run: Run, occupant: Occupan
         return _record_exit(run, task, task.observed)
     if not run.active:
         return run
-    if reason := _find_cancel_reason(record, run):
+    if reason := _find_cancel_reason(view, record, run):
         return replace(run, state=RunState.STOPPED, message=reason)
     if task is not None and not task.wanted:
         return _record_stop(run, task)
     if run.task_id and (reason := _find_interruption(view, occupant)):
         return replace(run, state=RunState.FAILED, message=reason)
+    if _is_making_progress(view, record, run, occupant, stamp.now_ms):
+        is_due = run.checkpoint_term != stamp.term or find_next_check_s(run, stamp) == 0
+        return replace(run, elapsed_ms=0, checkpoint_term=stamp.term, checkpoint_ms=stamp.now_ms) if is_due else run
     return _advance_timer(run, occupant, stamp)
 
 
@@ -76,8 +82,10 @@ def _record_stop(run: Run, task: Task) -> Run:
     return replace(run, state=RunState.STOPPED if is_requested else RunState.FAILED, message=reason)
 
 
-def _find_cancel_reason(record: WorkloadRecord, run: Run) -> str:
-    """Return which change to the workload cancels the run, or "". An update never interrupts a started run."""
+def _find_cancel_reason(view: View, record: WorkloadRecord, run: Run) -> str:
+    """Return which change to the workload cancels the run, or "". Of all updates, only a rollback interrupts a step."""
+    if run.step and run.task_id and run.rollout != record.rollout_generation and is_rollback(view, record):
+        return "the workload was rolled back"
     if not record.spec.replicas and not run.while_stopped:
         return "the workload was scaled to 0"
     if run.state is not RunState.PENDING:
@@ -106,6 +114,17 @@ def _find_interruption(view: View, occupant: Occupant | None) -> str:
     )
 
 
+def _is_making_progress(view: View, record: WorkloadRecord, run: Run, occupant: Occupant | None, now_ms: int) -> bool:
+    """Return whether the timeout of a pre-deploy step restarts. A pending step may be waiting for other work."""
+    if run.step and run.state is RunState.PENDING:
+        is_delayed = find_data_operation_end_ms(view, record, now_ms) > run.checkpoint_ms
+        return is_delayed or find_migration(view, record) is not None
+    if not run.has_idle_timeout or occupant is None:
+        return False
+    progress = get_progress(occupant.task)
+    return progress.is_working if occupant.unknown else progress.may_be_working
+
+
 def _advance_timer(run: Run, occupant: Occupant | None, stamp: DecisionStamp) -> Run:
     if not run.timeout_s:
         return run
@@ -129,4 +148,6 @@ def _describe_timeout(run: Run, occupant: Occupant | None) -> str:
         return f"could not start within {timeout}: {run.message}"
     if occupant.unknown:
         return f"timed out after {timeout}; the result is unknown, because node {run.node_id} is unavailable"
+    if run.has_idle_timeout and occupant.running:
+        return f"timed out after {timeout} without progress; set `timeout` to allow more time"
     return f"timed out after {timeout}" + ("" if occupant.running else f" ({describe_exit(occupant.task)})")

@@ -16,7 +16,7 @@ from cloudless.core.orchestration.runs import status
 from cloudless.core.orchestration.runs.history import CONCURRENT_RUNS_MAX, append_run, store_history, update_run
 from cloudless.core.orchestration.runs.results import START_TIMEOUT_S, evaluate_run, find_next_check_s
 from cloudless.core.orchestration.runs.run_tasks import RUN_SLOT, ReplicaStopper, RunStarter, has_exclusive_data
-from cloudless.core.orchestration.runs.run_template import get_timeout_s
+from cloudless.core.orchestration.runs.run_template import get_timeout_s, has_idle_timeout
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency, check_dependencies
 from cloudless.core.orchestration.task_inventory import TaskInventory
 from cloudless.core.orchestration.task_transactions import DecisionStamp, stop_task
@@ -169,6 +169,7 @@ class RunPlanner:
             task_id=task.id,
             node_id=task.node_id,
             timeout_s=get_timeout_s(self._record.spec, run),
+            has_idle_timeout=has_idle_timeout(self._record.spec, run),
             elapsed_ms=0,
             checkpoint_ms=self._stamp.now_ms,
             checkpoint_term=self._stamp.term,

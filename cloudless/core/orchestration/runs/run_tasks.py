@@ -50,7 +50,7 @@ class RunStarter(SlotReconciler):
         change = self.changes.pop()
         put, *volume_puts = change.puts
         assert isinstance(put.record, TaskDesired)
-        task = replace(put.record, run=self.run.number)
+        task = replace(put.record, run=self.run.number, step=self.run.step)
         return task, replace(change, puts=(put._replace(record=task), *volume_puts))
 
     def describe_wait(self) -> str:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core.model import RestartCondition, RestartPolicy, SecurityContext, TaskSpec, WorkloadSpec
-from cloudless.core.model.run import PreDeployStep, Run
+from cloudless.core.model import RestartCondition, RestartPolicy, Rollout, SecurityContext, TaskSpec, WorkloadSpec
+from cloudless.core.model.run import STEP_TIMEOUT_S, PreDeployStep, Run
 from cloudless.core.tasks.environment import fill_ports, find_unknown_port, port_variables
 from cloudless.core.tasks.task_template import build_task_spec
 
@@ -22,7 +22,14 @@ def build_run_spec(workload: WorkloadSpec, run: Run) -> TaskSpec:
     return _remove_ports(spec)
 
 
+def has_idle_timeout(workload: WorkloadSpec, run: Run) -> bool:
+    return run.step > 0 and workload.pre_deploy[run.step - 1].has_default_timeout
+
+
 def get_timeout_s(workload: WorkloadSpec, run: Run) -> float:
+    deadline_s = workload.rollout.progress_deadline_s
+    if has_idle_timeout(workload, run) and deadline_s != Rollout().progress_deadline_s:
+        return max(STEP_TIMEOUT_S, deadline_s)  # The user has granted this time without progress.
     if run.step:
         return workload.pre_deploy[run.step - 1].timeout_s
     return workload.schedule.timeout_s if workload.schedule else 0.0

@@ -14,7 +14,22 @@ from cloudless.core.compose.releases.auto_rollback.mounted_files import (
 )
 from cloudless.core.compose.releases.service_state import ServiceState
 from cloudless.core.compose.releases.services import Services
-from cloudless.core.model import ProtectedService, RestartCondition, RolloutPhase, TaskSpec, TaskState, WorkloadSpec
+from cloudless.core.model import (
+    ProtectedService,
+    RestartCondition,
+    RolloutPhase,
+    TaskProgress,
+    TaskSpec,
+    TaskState,
+    WorkloadSpec,
+)
+from cloudless.core.orchestration.migrations import (
+    describe_migration,
+    find_data_operation_end_ms,
+    find_migration,
+    get_progress,
+    has_time_left,
+)
 from cloudless.core.orchestration.node_downtime import node_downtime_s
 from cloudless.core.orchestration.runs.status import list_live_run_tasks
 from cloudless.core.state.cluster_view import Task
@@ -56,6 +71,8 @@ def explain_wait(state: ServiceState, target: Services, now_ms: int) -> str:
     """Return why a rollback must wait for a service, or "" if its tasks may be stopped."""
     if state.record.spec.schedule:
         return ""
+    if migrations := state.migrations:
+        return f"the rollback waits, because {describe_migration(migrations[0])}"
     if state.record.spec.pre_deploy and list_live_run_tasks(state.view, state.record):
         return f"the rollback waits until the pre-deploy step of {state.service} has finished"
     # A task on an unreachable node may have started since its last report.
@@ -64,11 +81,11 @@ def explain_wait(state: ServiceState, target: Services, now_ms: int) -> str:
     if state.is_job:
         is_running = starting or any(o.unknown or o.running for o in live)
         return f"the rollback waits until job {state.service} has finished" if is_running else ""
-    if not (starting and has_writable_volume(state)):
-        return ""
     restored = target.get(state.record.name)
-    if restored is not None and differs_only_in_files(state.record.spec, restored.spec):
-        return ""
+    is_same_program = restored is not None and differs_only_in_files(state.record.spec, restored.spec)
+    if is_same_program or not (starting and has_writable_volume(state)):
+        is_measuring = any(get_progress(o.task) is TaskProgress.MEASURING and not o.unknown for o in live)
+        return f"the rollback waits until it is known whether {state.service} is migrating data" if is_measuring else ""
     deadline_s = state.record.spec.rollout.progress_deadline_s
     limit = f" until the progress deadline of {format_duration(deadline_s)}" if deadline_s else ""
     return f"the rollback waits{limit}, because {state.service} may be migrating the data in its volume"
@@ -76,9 +93,12 @@ def explain_wait(state: ServiceState, target: Services, now_ms: int) -> str:
 
 def is_overdue(state: ServiceState, since_ms: int, now_ms: int) -> bool:
     """Return whether the progress deadline has passed. It counts from `since_ms` if no rollout measures it."""
+    if has_time_left(state.occupants) or find_migration(state.view, state.record):
+        return False
     rollout = state.rollout
     if state.record.rollout_generation and (rollout is None or rollout.phase is not RolloutPhase.COMPLETED):
         return rollout is not None and rollout.phase is RolloutPhase.FAILED
+    since_ms = max(since_ms, find_data_operation_end_ms(state.view, state.record, now_ms))
     return 0 < state.record.spec.rollout.progress_deadline_s * 1000 <= now_ms - since_ms
 
 

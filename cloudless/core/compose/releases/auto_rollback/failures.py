@@ -16,7 +16,13 @@ from cloudless.core.compose.releases.auto_rollback.data_safety import is_databas
 from cloudless.core.compose.releases.auto_rollback.mounted_files import find_slow_start
 from cloudless.core.compose.releases.service_state import DEADLINE_MISSED, Failure, ServiceState
 from cloudless.core.compose.releases.services import is_stopped, stays_stopped
-from cloudless.core.model import TaskState
+from cloudless.core.model import TaskProgress, TaskState
+from cloudless.core.orchestration.migrations import (
+    find_data_operation_end_ms,
+    find_migration,
+    get_progress,
+    has_time_left,
+)
 from cloudless.core.orchestration.runs.status import needs_pre_deploy
 from cloudless.core.orchestration.start_order.conditions import check_dependencies, find_unmet_dependencies
 from cloudless.core.orchestration.status_summary import explain_workload
@@ -90,14 +96,17 @@ class FailureAnalysis:
 
     def _find_slow_start(self, state: ServiceState) -> Failure | None:
         is_comparable = self._startup_ms and state.record.name in self._changed and not is_database(state)
-        return find_slow_start(state, self._startup_ms, self._now_ms) if is_comparable else None
+        if not is_comparable or has_time_left(state.occupants) or find_migration(state.view, state.record):
+            return None
+        return find_slow_start(state, self._startup_ms, self._now_ms)
 
     def _awaits_stopped_service(self, state: ServiceState) -> bool:
         """A rollout has no deadline while it waits, but the release must not stay undecided indefinitely."""
         records = (self._states[name].record for name in self._awaited[state.record.name])
         is_off = any(stays_stopped(record) or not (is_stopped(record) or record.spec.replicas) for record in records)
         deadline_ms = state.record.spec.rollout.progress_deadline_s * 1000
-        return is_off and 0 < deadline_ms <= self._now_ms - state.record.updated_at_ms
+        since_ms = max(state.record.updated_at_ms, find_data_operation_end_ms(state.view, state.record, self._now_ms))
+        return is_off and 0 < deadline_ms <= self._now_ms - since_ms
 
     def _is_overdue(self, state: ServiceState) -> bool:
         """A new or scaled service has no rollout, so its deadline counts from the last event that it waited for."""
@@ -109,6 +118,7 @@ class FailureAnalysis:
             *(task.desired.created_at_ms for task in state.tasks),
             *(max(report.started_at_ms, report.ready_since_ms, report.finished_at_ms) for report in reports),
         ]
+        times_ms += map(_find_startup_migration_ms, self._states.values())
         since_ms = max((time_ms for time_ms in times_ms if time_ms <= self._now_ms), default=self._now_ms)
         return is_overdue(state, since_ms, self._now_ms)
 
@@ -137,7 +147,7 @@ class FailureAnalysis:
         return name in self._suspected or any(map(self._depends_on_suspect, self._awaited.get(name, ())))
 
     def _find_migrated_ms(self, other: ServiceState) -> float:
-        """Return the time at which a job or the pre-deploy steps have finished."""
+        """Return the time at which a job, the pre-deploy steps or a migration at startup have finished."""
         view, record = other.view, other.record
         is_unfinished = other.is_job and (other.new_occupants or not other.is_ready())
         if record.spec.schedule:
@@ -145,7 +155,7 @@ class FailureAnalysis:
         if is_unfinished or needs_pre_deploy(view, record):
             return math.inf
         reports = (task.observed for task in other.tasks if other.is_job or task.desired.run)
-        return max((report.finished_at_ms for report in reports if report), default=0)
+        return max((_find_startup_migration_ms(other), *(report.finished_at_ms for report in reports if report)))
 
     def _find_usable_ms(self, other: ServiceState, client: ServiceState) -> float:
         """Return the time from which `other` cannot be the cause of a failure of `client`."""
@@ -161,3 +171,9 @@ class FailureAnalysis:
         startup_s = 0 if spec.readiness_probe else DATABASE_STARTUP_S if is_server else spec.rollout.min_ready_s
         ready_ms = min(max(report.started_at_ms, report.ready_since_ms) for report in ready)
         return ready_ms + startup_s * 1000 if ready_ms >= client.record.updated_at_ms else 0
+
+
+def _find_startup_migration_ms(state: ServiceState) -> int:
+    """Return the time at which a new task has become ready after a migration, or 0."""
+    reports = (o.task.observed for o in state.new_occupants if get_progress(o.task) is TaskProgress.FINISHED)
+    return max((report.ready_since_ms for report in reports if report), default=0)

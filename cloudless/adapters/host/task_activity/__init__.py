@@ -1,0 +1,1 @@
+"""Observe the writes and the database connections of a task, without cgroup controllers or calls to Docker."""
