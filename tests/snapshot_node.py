@@ -16,6 +16,7 @@ from cloudless.adapters.grpc.channel import Dialer
 from cloudless.adapters.grpc.server import GrpcServer
 from cloudless.agent.api.authorizer import CoordinatorAuthorizer
 from cloudless.agent.api.snapshots import SERVICE, AgentSnapshots
+from cloudless.agent.standbys.copies.store import CopyStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.volumes import VolumeStore, volume_path
@@ -64,8 +65,17 @@ class SnapshotNode:
             data_dir, 0, self.volumes, self.runner, None, SystemClock(), lambda: None
         )
         self.store = SnapshotStore(loader.load().pool)
+        self.copies = CopyStore(data_dir, self.volumes, 0)
         self.service = AgentSnapshots(
-            node_id, lambda: node_id, self.store, loader.load(), self.volumes, self.runner, self.dialer, "127.0.0.1"
+            node_id,
+            lambda: node_id,
+            self.store,
+            self.copies,
+            loader.load(),
+            self.volumes,
+            self.runner,
+            self.dialer,
+            "127.0.0.1",
         )
         authorizer = CoordinatorAuthorizer(lambda: enrolled)
         authorizer.has_snapshot_offer = self.service.sender.has_offer

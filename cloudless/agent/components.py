@@ -63,6 +63,7 @@ from cloudless.agent.preview_guard import PreviewGuard
 from cloudless.agent.request_log.archive import build_request_archive
 from cloudless.agent.request_log.proxy_files import expire_proxy_files
 from cloudless.agent.request_log.store import RequestStore
+from cloudless.agent.standbys.copies.store import CopyStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.final_replication import wait_for_replication
 from cloudless.agent.standbys.snapshots.store import SnapshotStore
@@ -186,6 +187,8 @@ class Components:
         self.files = TaskFiles(SecretStore(data_dir / "secrets", self._on_changed), data_dir)
         self.volumes = VolumeStore(data_dir, self._on_changed)
         self.trash = VolumeTrash(data_dir, self.volumes, self.settings.disk_reserve_mb, self.clock, self._on_changed)
+        self.copies = CopyStore(data_dir, self.volumes, self.settings.disk_reserve_mb)
+        self.volumes.on_removed = self.copies.discard_all
         self.logs = self._build_log_retention()
         self.trash.release_space = self._release_log_space
         self.artifacts = ArtifactStore(data_dir, self.settings.disk_reserve_mb)
@@ -338,6 +341,7 @@ class Components:
             node_id,
             get_agent_id,
             self.snapshots,
+            self.copies,
             self.pool.load(),
             store,
             runner,
@@ -345,6 +349,7 @@ class Components:
             host,
             self._standby_downloader.is_downloading,
             self.wal_streams,
+            images,
         )
         self.authorizer.has_snapshot_offer = snapshot_service.sender.has_offer
         copies_max = self.limits.artifact_copies_max

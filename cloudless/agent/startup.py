@@ -115,6 +115,7 @@ async def _load(agent: Components) -> tuple[AgentState, Sequence[LocalTask]]:
     await agent.pool.open()
     await agent.volumes.load(head.agent_id)
     await agent.trash.load()
+    await agent.copies.load()
     await agent.logs.load()
     await agent.mounts.load()
     await agent.image_volumes.ledger.load()

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 
 from cloudless.core.artifacts.image_layout import parse_major_version
 from cloudless.core.volumes.database_detection import (
@@ -75,9 +75,9 @@ def _inspect(
     top: Path, path: PurePosixPath, markers: Mapping[str, str], with_sqlite: bool
 ) -> tuple[list[Database], list[PurePosixPath]]:
     """Scan one directory for database files. Return the databases and the subdirectories to scan next."""
-    directory = _open_directory(top, path)
+    directory = open_directory(top, path)
     try:
-        marker = next((marker for marker in markers if _has_marker(directory, marker)), None)
+        marker = next((marker for marker in markers if has_marker(directory, marker)), None)
         if marker is not None and markers[marker] != POSTGRESQL:
             return [Database(markers[marker], path)], []
         with os.scandir(directory) as listing:
@@ -87,13 +87,13 @@ def _inspect(
             others = [other for other in subdirectories if not _POSTGRESQL_DIRECTORY.fullmatch(other.name)]
             return [Database(POSTGRESQL, path, _read_version(directory, marker))], others
         files = [entry.name for entry in entries if with_sqlite and entry.is_file(follow_symlinks=False)]
-        databases = [Database(SQLITE, path / name) for name in files if _is_sqlite(directory, name)]
+        databases = [Database(SQLITE, path / name) for name in files if is_sqlite(directory, name)]
         return databases, subdirectories
     finally:
         os.close(directory)
 
 
-def _open_directory(top: Path, path: PurePosixPath) -> int:
+def open_directory(top: Path, path: PurePath) -> int:
     directory = os.open(top, _DIRECTORY & ~os.O_NOFOLLOW)
     for name in path.parts:
         parent = directory
@@ -104,7 +104,7 @@ def _open_directory(top: Path, path: PurePosixPath) -> int:
     return directory
 
 
-def _has_marker(directory: int, name: str) -> bool:
+def has_marker(directory: int, name: str) -> bool:
     try:
         if not stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
             return False
@@ -119,7 +119,7 @@ def _read_version(directory: int, name: str) -> str:
     return parse_major_version(content.decode(errors="replace"))
 
 
-def _is_sqlite(directory: int, name: str) -> bool:
+def is_sqlite(directory: int, name: str) -> bool:
     return (_read_start(directory, name) or b"").startswith(SQLITE_HEADER)
 
 

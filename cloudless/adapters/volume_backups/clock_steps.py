@@ -6,8 +6,23 @@ import ctypes
 import errno
 import os
 import time
+from pathlib import Path
 
+CLOCK_REALTIME_COARSE, _CLOCK_MONOTONIC_COARSE = 5, 6
 _ABSOLUTE, _CANCEL_ON_SET = 1, 2
+
+
+def read_clock_epoch() -> str:
+    """Return a value that changes when the host reboots or its clock is set. Unlike a timer, it outlives a process.
+
+    The coarse clocks advance together, so their difference is exact to the nanosecond.
+    """
+    boot_id = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    while True:
+        monotonic_ns = time.clock_gettime_ns(_CLOCK_MONOTONIC_COARSE)
+        offset_ns = time.clock_gettime_ns(CLOCK_REALTIME_COARSE) - monotonic_ns
+        if time.clock_gettime_ns(_CLOCK_MONOTONIC_COARSE) == monotonic_ns:
+            return f"{boot_id}/{offset_ns}"
 
 
 class ClockSteps:

@@ -11,13 +11,14 @@ import os
 import sys
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.host.process_priority import background_priority
 from cloudless.adapters.volume_backups import copy_on_write
 from cloudless.adapters.volume_backups.clock_steps import ClockSteps
+from cloudless.adapters.volume_backups.file_sync import ContentSync
 from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
 from cloudless.adapters.volume_backups.timestamp_trust import IDLE_S, TimestampTrust
@@ -32,9 +33,11 @@ INDEX_MEMORY_SHARE = 0.125
 """If the index would need a larger share of the node's memory, every pass compares all files."""
 
 
-def run_live_passes(run_pass: Callable[[], float]) -> float:
+def run_live_passes(
+    run_pass: Callable[[], float], priority: Callable[[], AbstractContextManager[None]] = background_priority
+) -> float:
     """Repeat a pass, which returns its duration, while that shortens the freeze. Return the shortest duration."""
-    with background_priority():  # the later passes predict the freeze, so they need its priority
+    with priority():  # the later passes predict the freeze, so they need its priority
         durations_s = [run_pass()]
     while durations_s[-1] > SHORT_PASS_S and len(durations_s) <= CATCH_UP_PASSES_MAX:
         durations_s.append(run_pass())
@@ -46,12 +49,16 @@ def run_live_passes(run_pass: Callable[[], float]) -> float:
 class CopyWorker:
     """`staging_dirs` maps the directory of each volume to its staging directory."""
 
+    content_type = ContentSync
+    trust_type = TimestampTrust
+
     def __init__(self, staging_dirs: dict[str, str], snapshot: str, reserve_bytes: int) -> None:
         self._snapshot = Path(snapshot)
         self._space = StagingSpace(self._snapshot.parent, reserve_bytes)
         self._reflinks = copy_on_write.supports_reflinks(self._snapshot.parent)
+        content = self.content_type(self._space, self._advance, reflinks=self._reflinks)
         self._trees = {
-            Path(source).resolve(): TreeSync(Path(staging), self._space, self._advance, reflinks=self._reflinks)
+            Path(source).resolve(): TreeSync(Path(staging), self._space, self._advance, content)
             for source, staging in staging_dirs.items()
         }
         self._usage = TreeUsage()
@@ -116,7 +123,7 @@ class CopyWorker:
 
     def _reset_indexes(self) -> None:
         for source, tree in self._trees.items():
-            tree.reset_index(TimestampTrust(source, self._idle_s))
+            tree.reset_index(self.trust_type(source, self._idle_s))
 
     @background_priority()
     def _copy_from_snapshot(self) -> bool:
@@ -143,19 +150,14 @@ class CopyWorker:
             _send({"progress": (min(self._done_bytes, self._usage.size_bytes), self._usage.size_bytes)})
 
 
-def main() -> None:
+def main(worker_type: Callable[..., object] = CopyWorker) -> None:
+    """The first line has the arguments of the worker, and each further line names one of its methods."""
     with suppress(OSError):
         Path("/proc/self/oom_score_adj").write_bytes(b"1000")  # the kernel must kill this process before any task
     try:
-        worker = CopyWorker(**json.loads(sys.stdin.readline()))
-        steps = {
-            "copy_live": worker.copy_live,
-            "update_live": worker.update_live,
-            "copy_frozen": worker.copy_frozen,
-            "finish": worker.finish,
-        }
+        worker = worker_type(**json.loads(sys.stdin.readline()))
         for line in sys.stdin:
-            _send(steps[json.loads(line)]())
+            _send(getattr(worker, json.loads(line))())
     except BackupError as error:
         _send({"error": error.message, "hint": error.hint, "is_full": isinstance(error, InsufficientDiskSpace)})
     except OSError as error:

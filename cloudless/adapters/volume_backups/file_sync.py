@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from cloudless.adapters.volume_backups.copy_on_write import try_clone
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
@@ -17,29 +17,43 @@ _SELINUX_LABEL = "security.selinux"
 
 
 class ContentSync:
-    """Copies file contents. `advance` receives the number of bytes that each step has processed."""
+    """Copies file contents. `advance` receives the number of bytes that each step has processed.
+
+    `change_count` grows whenever the content of a copy may have changed.
+    """
 
     def __init__(self, space: StagingSpace, advance: Callable[[int], None], *, reflinks: bool) -> None:
         self._space = space
         self._advance = advance
         self._reflinks = reflinks
         self._source_chunk, self._copy_chunk = bytearray(CHUNK_BYTES), bytearray(CHUNK_BYTES)
+        self.change_count = 0
 
-    def sync(self, source_fd: int, copy_fd: int, status: os.stat_result) -> None:
+    def sync(self, source_fd: int, copy_fd: int, status: os.stat_result, is_trusted: bool) -> None:
+        """`is_trusted` means that later passes skip the file unless it changes."""
         copy_bytes = os.fstat(copy_fd).st_size
         if copy_bytes > status.st_size:
             os.ftruncate(copy_fd, status.st_size)
         # Comparing a small file is faster than cloning it again.
         if self._reflinks and (not copy_bytes or status.st_size > CHUNK_BYTES) and try_clone(source_fd, copy_fd):
+            self.change_count += 1
             self._advance(status.st_size)
             return
         if copy_bytes < status.st_size:
             os.ftruncate(copy_fd, status.st_size)
         # A failed clone may have shared a part of the file.
-        self._write_differences(source_fd, copy_fd, status, is_blank=not copy_bytes and not self._reflinks)
+        offsets = self._write_differences(source_fd, copy_fd, status, is_blank=not copy_bytes and not self._reflinks)
+        self._run_writes(offsets, copy_fd, is_trusted)
 
-    def _write_differences(self, source_fd: int, copy_fd: int, status: os.stat_result, *, is_blank: bool) -> None:
-        """Write the chunks that differ. Zeros in a new copy are not written, so a sparse file stays sparse."""
+    def _run_writes(self, offsets: Iterator[int], copy_fd: int, is_trusted: bool) -> None:
+        """A temporary copy leaves the writeback to the kernel."""
+        for _ in offsets:
+            pass
+
+    def _write_differences(
+        self, source_fd: int, copy_fd: int, status: os.stat_result, *, is_blank: bool
+    ) -> Iterator[int]:
+        """Write the chunks that differ, and yield each chunk's end. Zeros in a new copy are not written."""
         offset, is_sparse = 0, status.st_blocks * 512 < status.st_size
         while offset < status.st_size:
             start = min(_find_data(fd, offset, status.st_size) for fd in (source_fd, copy_fd)) if is_sparse else offset
@@ -49,8 +63,10 @@ class ContentSync:
             if chunk != (_ZEROS if is_blank else _read(copy_fd, self._copy_chunk, start)):
                 self._space.record_write(len(chunk))
                 _write(copy_fd, memoryview(chunk), start)
+                self.change_count += 1
             self._advance(start + len(chunk) - offset)
             offset = start + len(chunk)
+            yield offset
 
 
 def sync_metadata(source: int | str, copy: int | str, status: os.stat_result) -> None:

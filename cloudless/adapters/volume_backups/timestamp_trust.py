@@ -37,9 +37,9 @@ from functools import cached_property
 from pathlib import Path
 
 from cloudless.adapters.host.durable_files import sync_filesystem
+from cloudless.adapters.volume_backups.clock_steps import CLOCK_REALTIME_COARSE
 
 IDLE_S = 60
-CLOCK_REALTIME_COARSE = 5
 _SECOND_NS = 10**9
 _GET_FLAGS, _JOURNAL_DATA, _DAX = 0x80086601, 0x4000, 0x2000000
 _OTHER_WRITEBACK = frozenset({"data=journal", "dax", "dax=always"})
@@ -48,6 +48,12 @@ _OTHER_WRITEBACK = frozenset({"data=journal", "dax", "dax=always"})
 def build_fingerprint(status: os.stat_result) -> int:
     """A reused inode has a new ctime. The other fields are included because `stat` does not read them atomically."""
     return hash((status[:7], status.st_mtime_ns, status.st_ctime_ns))  # mode, inode, device, links, owners and size
+
+
+def has_changed_before(status: os.stat_result, time_ns: int) -> bool:
+    """Return whether an entry's last change certainly precedes a reading of the coarse clock."""
+    resolution_ns = 1 if status.st_ctime_ns % _SECOND_NS else _SECOND_NS
+    return status.st_ctime_ns + resolution_ns <= time_ns
 
 
 class TimestampTrust:
@@ -67,47 +73,61 @@ class TimestampTrust:
 
     def covers_metadata(self, status: os.stat_result) -> bool:
         """Return whether the ctime will show the next change of an entry's attributes, or of a directory's names."""
-        resolution_ns = 1 if status.st_ctime_ns % _SECOND_NS else _SECOND_NS
-        is_past = status.st_ctime_ns + resolution_ns <= self._pass_started_at_ns
+        is_past = has_changed_before(status, self._pass_started_at_ns)
         return self.is_supported and status.st_dev == self._device and is_past
 
     def covers_content(self, fd: int, status: os.stat_result) -> bool:
         """Return whether the ctime will show the next write. Call this after `stat`, and before reading the file."""
-        return self.covers_metadata(status) and (self._is_idle(fd, status) or _has_no_writer(fd))
+        return self.covers_metadata(status) and (self._is_idle(fd, status) or has_no_writer(fd))
 
     def _is_idle(self, fd: int, status: os.stat_result) -> bool:
         if status.st_ctime_ns >= self._idle_before_ns or not self._are_mappings_protected:
             return False
-        try:
-            flags = int.from_bytes(fcntl.ioctl(fd, _GET_FLAGS, bytes(8))[:4], sys.byteorder)
-            if flags & (_JOURNAL_DATA | _DAX) or status.st_ino in self._direct_io_inodes:
-                return False
-            os.lseek(fd, status.st_size, os.SEEK_DATA)
-        except OSError as error:
-            return error.errno == errno.ENXIO  # the expected result at the end of the file
+        return status.st_ino not in self._direct_io_inodes and wait_for_buffered_writes(fd, status)
+
+    @cached_property
+    def _has_ordinary_writeback(self) -> bool:
+        with suppress(OSError):
+            return _OTHER_WRITEBACK.isdisjoint(self._ext4_options.read_text(encoding="latin-1").split())
         return False
 
     @cached_property
     def _are_mappings_protected(self) -> bool:
         with suppress(OSError):
-            if _OTHER_WRITEBACK.isdisjoint(self._ext4_options.read_text(encoding="latin-1").split()):
+            if self._has_ordinary_writeback:
                 sync_filesystem(self._top)
                 return True
         return False
 
     @cached_property
     def _direct_io_inodes(self) -> set[int]:
-        """The inode numbers of all files that are open with O_DIRECT, on any file system."""
-        inodes = set()
-        for path in glob.iglob("/proc/[0-9]*/fdinfo/*"):
-            with suppress(OSError), open(path, "rb", buffering=0) as file:
-                fields = dict(re.findall(rb"(?m)^(flags|ino):\t(\d+)", file.read(128)))
-                if int(fields.get(b"flags", b"0"), 8) & os.O_DIRECT:  # `ino` needs Linux 5.14
-                    inodes.add(int(fields.get(b"ino") or os.stat(path.replace("fdinfo", "fd")).st_ino))
-        return inodes
+        return list_direct_io_inodes()
 
 
-def _has_no_writer(fd: int) -> bool:
+def list_direct_io_inodes() -> set[int]:
+    """Return the inode numbers of all files that are open with O_DIRECT, on any file system."""
+    inodes = set()
+    for path in glob.iglob("/proc/[0-9]*/fdinfo/*"):
+        with suppress(OSError), open(path, "rb", buffering=0) as file:
+            fields = dict(re.findall(rb"(?m)^(flags|ino):\t(\d+)", file.read(128)))
+            if int(fields.get(b"flags", b"0"), 8) & os.O_DIRECT:  # `ino` needs Linux 5.14
+                inodes.add(int(fields.get(b"ino") or os.stat(path.replace("fdinfo", "fd")).st_ino))
+    return inodes
+
+
+def wait_for_buffered_writes(fd: int, status: os.stat_result) -> bool:
+    """Wait for the writes in flight to a file on ext4. Return False if the file is written back in an unusual way."""
+    try:
+        flags = int.from_bytes(fcntl.ioctl(fd, _GET_FLAGS, bytes(8))[:4], sys.byteorder)
+        if flags & (_JOURNAL_DATA | _DAX):
+            return False
+        os.lseek(fd, status.st_size, os.SEEK_DATA)
+    except OSError as error:
+        return error.errno == errno.ENXIO  # the expected result at the end of the file
+    return False
+
+
+def has_no_writer(fd: int) -> bool:
     """Take a lease and release it immediately. In between, an `open` for writing waits, or fails with O_NONBLOCK."""
     try:
         fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)  # such an `open` would otherwise kill this process with SIGIO

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from cloudless.adapters.volume_backups.file_sync import ContentSync, sync_metadata
 from cloudless.adapters.volume_backups.source_tree import DEPTH_MAX, SourceEntry, list_names, open_entry
@@ -46,24 +47,40 @@ _Record = _Directory | int | None
 
 
 class TreeSync:
-    """Copies one volume. `file_count` and `size_bytes` describe the regular files of the last pass."""
+    """Copies one volume. `file_count` and `size_bytes` describe the regular files of the last pass.
 
-    def __init__(self, staging: Path, space: StagingSpace, advance: Callable[[int], None], *, reflinks: bool) -> None:
+    `is_stable` means that the last two passes found the same fingerprints and contents. The copy then shows the volume
+    as it was between them.
+    """
+
+    def __init__(
+        self, staging: Path, space: StagingSpace, advance: Callable[[int], None], content: ContentSync
+    ) -> None:
         self._staging = staging
         self._space = space
         self._advance = advance
-        self._content = ContentSync(space, advance, reflinks=reflinks)
+        self._content = content
         self._links = staging / "links"
         self._synced_links: dict[str, int | None] = {}
         self._is_root = os.geteuid() == 0
         self._live = False
         self._trust: TimestampTrust | None = None
         self._index: _Record = None
+        self._fingerprint_sum: int | None = None
         self.file_count = self.size_bytes = 0
+        self.is_stable = False
 
     def reset_index(self, trust: TimestampTrust) -> None:
         """Compare everything in the next pass, and let the passes after it skip unchanged entries."""
         self._trust, self._index = trust if trust.is_supported else None, None
+
+    def export_index(self) -> Any:
+        """Return the index as a JSON value."""
+        return _encode(self._index)
+
+    def import_index(self, document: Any) -> None:
+        """Continue with the index of an earlier process. The clock must not have been set since then."""
+        self._index = _decode(document) if self._trust else None
 
     def run(self, source: Path, *, live: bool) -> None:
         """Run one pass. Raises BackupError or OSError."""
@@ -73,8 +90,12 @@ class TreeSync:
         if self._trust:
             self._trust.start_pass()
         earlier, self._index = self._index, None
+        earlier_sum, self._fingerprint_sum = self._fingerprint_sum, 0
+        change_count = self._content.change_count
         with open_entry(source) as top, _open(self._staging, os.O_DIRECTORY) as staging_fd:
             self._index = self._sync_entry(top, staging_fd, COPY_NAME, earlier)
+        has_same_entries = earlier_sum is not None and earlier_sum == self._fingerprint_sum
+        self.is_stable = has_same_entries and change_count == self._content.change_count
         for name in list_names(str(self._links)) if live else ():
             if os.lstat(f"{self._links}/{name}").st_nlink == 1:
                 (self._links / name).unlink()
@@ -85,6 +106,7 @@ class TreeSync:
 
     def _sync_entry(self, source: SourceEntry, parent_fd: int, name: str, earlier: _Record) -> _Record:
         self._advance(0)
+        self._count(source.status, name)
         kind = stat.S_IFMT(source.status.st_mode)
         index = earlier if kind == stat.S_IFDIR and isinstance(earlier, _Directory) else None
         exists = (index is not None and self._is_root) or self._keep_or_remove(source, parent_fd, name)
@@ -96,13 +118,14 @@ class TreeSync:
             with _open(name, os.O_DIRECTORY | os.O_NOFOLLOW, parent_fd) as copy_fd:
                 return self._sync_directory(source, copy_fd, index)
         if kind == stat.S_IFREG:
-            self._count(source.status)
             return (self._sync_hard_link if source.status.st_nlink > 1 else self._sync_file)(source, parent_fd, name)
         if kind != stat.S_IFSOCK:
             _create_special_file(source, parent_fd, name)
         return self._find_fingerprint(source.status)
 
-    def _count(self, status: os.stat_result) -> None:
+    def _count(self, status: os.stat_result, name: str) -> None:
+        if self._fingerprint_sum is not None:
+            self._fingerprint_sum += hash((name, build_fingerprint(status)))
         if stat.S_ISREG(status.st_mode):
             self.file_count += 1
             self.size_bytes += status.st_size
@@ -140,7 +163,7 @@ class TreeSync:
         for name, earlier in index.entries.items():
             status = _find_status(name, source.fd) if isinstance(earlier, int) else None
             if status is not None and build_fingerprint(status) == earlier:
-                self._count(status)
+                self._count(status, name)
                 self._advance(0)
             else:
                 record = index.entries[name] = self._sync_child(source, copy_fd, name, earlier)
@@ -155,6 +178,7 @@ class TreeSync:
                 return self._sync_entry(child, copy_fd, name, earlier)
         except OSError as error:
             if self._live and error.errno in _RACE_ERRNOS:
+                self._fingerprint_sum = None
                 return None
             path = "/".join((*source.parts, name))
             raise BackupError(f"cannot copy {path[-300:]!r} in the volume: {error.strerror}") from error
@@ -165,7 +189,7 @@ class TreeSync:
             _open(name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, parent_fd) as copy_fd,
         ):
             is_trusted = self._live and self._trust and self._trust.covers_content(source_fd, source.status)
-            self._content.sync(source_fd, copy_fd, source.status)
+            self._content.sync(source_fd, copy_fd, source.status, bool(is_trusted))
             sync_metadata(source_fd, copy_fd, source.status)
         return build_fingerprint(source.status) if is_trusted else None
 
@@ -179,6 +203,18 @@ class TreeSync:
             self._synced_links[inode] = self._sync_file(source, None, shared)
         os.link(shared, name, dst_dir_fd=parent_fd)
         return self._synced_links[inode]
+
+
+def _encode(record: _Record) -> Any:
+    if not isinstance(record, _Directory):
+        return record
+    return [record.fingerprint, {name: _encode(entry) for name, entry in record.entries.items()}]
+
+
+def _decode(document: Any) -> _Record:
+    if isinstance(document, list):
+        return _Directory(document[0], {name: _decode(entry) for name, entry in document[1].items()})
+    return None if document is None else int(document)
 
 
 def _remove_missing(source: SourceEntry, copy_fd: int) -> None:

@@ -7,6 +7,7 @@
     <data>/volume-notes/<id>.json   the metadata; written before the directory is created, and deleted after it
     <data>/volume-notes/<id>.whole  the metadata of a copy from another node, until its directory has been renamed
     <data>/volume-notes/<id>.gone   a tombstone; keeps a task restored from a backup from getting an empty volume
+    <data>/volumes/restore_points/  copies of volumes (see `standbys.copies`); no volume ID contains an underscore
 
 For a volume in the Btrfs pool, `<data>/volumes/<id>` is a symlink (see `pool_layout`).
 
@@ -44,6 +45,7 @@ from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError
 STAGING_PREFIX = "."
 """The name prefix of a directory that is still being created. Such directories are removed when the agent starts."""
 VOLUMES, METADATA_DIR = "volumes", "volume-notes"
+RESTORE_POINTS = "volumes/restore_points"
 COPIED_SUFFIX, TOMBSTONE_SUFFIX = ".whole", ".gone"
 TOMBSTONES_MAX = 10_000
 """The maximum number of tombstones to keep. The oldest tombstones are removed first."""
@@ -104,6 +106,8 @@ class VolumeStore:
         self._reserved = 0
         self._pooled_ids: set[str] = set()
         self.pool: Pool | None = None
+        self.on_removed: Callable[[str], None] = lambda volume_id: None
+        """Receives the ID of each volume that is deleted or detached."""
         self._metadata_lock = asyncio.Lock()
         self.deleted_ids: set[str] = set()
         """The IDs of volumes that were deleted or are due for deletion. These volumes are never imported or created
@@ -273,6 +277,7 @@ class VolumeStore:
             await asyncio.to_thread(self._delete, volume_id)
             self.deleted_ids.add(volume_id)
             del self._metadata[volume_id]
+            self.on_removed(volume_id)
             logger.info("deleted volume {}/{} ({})", metadata.volume.namespace, metadata.volume.name, volume_id)
         finally:
             self._deleting.discard(volume_id)
@@ -292,6 +297,7 @@ class VolumeStore:
                 path = self._data_dir / METADATA_DIR / f"{volume_id}.json"
                 await asyncio.to_thread(path.rename, path.with_suffix(suffix))  # works on a full disk
                 self.deleted_ids.add(volume_id)
+                self.on_removed(volume_id)
                 return self._metadata.pop(volume_id)
         finally:
             self._deleting.discard(volume_id)
@@ -395,7 +401,8 @@ class VolumeStore:
         pending_metadata = self._data_dir / METADATA_DIR / f"{metadata.volume.id}{COPIED_SUFFIX}"
         write_durably(pending_metadata, encode_metadata(metadata))
         staging_dir.rename(volume_path(self._data_dir, metadata.volume.id))
-        sync_directory(staging_dir.parent)
+        for parent in {staging_dir.parent.absolute(), self._data_dir.absolute() / VOLUMES}:
+            sync_directory(parent)
         pending_metadata.rename(pending_metadata.with_suffix(".json"))
         sync_directory(pending_metadata.parent)
 

@@ -81,7 +81,7 @@ def test_only_changed_files_are_compared(volume, compared):
 
 @pytest.mark.parametrize(
     ("idle_s", "check", "stub"),
-    [(0, "sync_filesystem", lambda _: None), (3600, "_has_no_writer", lambda _: True)],
+    [(0, "sync_filesystem", lambda _: None), (3600, "has_no_writer", lambda _: True)],
     ids=["syncfs", "lease"],
 )
 def test_a_write_to_a_dirty_mapped_page_is_lost_only_without_the_check(volume, monkeypatch, idle_s, check, stub):

@@ -70,9 +70,7 @@ class PooledVolumes:
         self, snapshot: Path, directory: HeldVolume, origin_file: str = ORIGIN, replay: Replay | None = None
     ) -> None:
         """Create a writable volume from a snapshot. Raises Conflict if the ID is in use for other data."""
-        has_valid_ids = all(map(NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
-        if not has_valid_ids or not is_valid_name(directory.name):
-            raise InvalidSpec([FieldViolation("directory", "must have a valid ID, namespace and name")])
+        validate_directory(directory)
         await self.pool.require()
         async with self._operations.lock(directory.id):
             if self._volumes.has(directory.id):
@@ -121,6 +119,12 @@ class PooledVolumes:
         origin = self.pool.subvolumes_dir / directory.id / origin_file
         if not origin.exists() or origin.read_text() != os.path.relpath(snapshot, self.pool.path):
             raise Conflict(f"the directory {directory.id} of volume {directory.name} already exists with other data")
+
+
+def validate_directory(directory: HeldVolume) -> None:
+    has_valid_ids = all(map(NAME_PATTERN.fullmatch, (directory.id, directory.namespace)))
+    if not has_valid_ids or not is_valid_name(directory.name):
+        raise InvalidSpec([FieldViolation("directory", "must have a valid ID, namespace and name")])
 
 
 def _validate_layout(snapshot: Path, directory: HeldVolume) -> None:

@@ -4,8 +4,9 @@ import os
 import stat
 import time
 
+from cloudless.adapters.volume_backups.clock_steps import CLOCK_REALTIME_COARSE
+from cloudless.adapters.volume_backups.file_sync import ContentSync
 from cloudless.adapters.volume_backups.staging_space import StagingSpace
-from cloudless.adapters.volume_backups.timestamp_trust import CLOCK_REALTIME_COARSE
 from cloudless.adapters.volume_backups.tree_sync import TreeSync
 
 
@@ -21,7 +22,8 @@ class Volume:
         self.source.mkdir()
         self.copy.parent.mkdir()
         self.on_step = lambda: None
-        self.sync = TreeSync(self.copy.parent, StagingSpace(root, 0), lambda _: self.on_step(), reflinks=False)
+        space, advance = StagingSpace(root, 0), lambda _: self.on_step()
+        self.sync = TreeSync(self.copy.parent, space, advance, ContentSync(space, advance, reflinks=False))
 
     def copy_live(self):
         wait_for_clock_tick()
