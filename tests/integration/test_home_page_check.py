@@ -85,5 +85,41 @@ def test_broken_release_gets_no_visitors_until_the_check_is_turned_off(shell, cl
     cluster.until(lambda: fetch_status(cluster) == 500, "the broken version gets visitors")
 
     prepare(shell, 507)
-    shell.compose("up", "-d")
-    cluster.until(lambda: fetch_status(cluster) == 507, "a failing site accepts any release")
+    output = shell.compose("up", "-d", code=10).stderr
+    assert "is running, but the home page of shop.test returns status 507" in output
+    assert fetch_status(cluster) == 507, "a failing site accepts any release"
+
+
+BOOTING_COMPOSE = rf"""
+    services:
+      web:
+        image: {IMAGE}
+        restart: always
+        init: true
+        environment:
+          PAGE: "#!/bin/sh\ntest -e /booted && s=200 || s=503\nprintf \"Status: $$s Status\\r\\n\\r\\npage\""
+        command:
+          - sh
+          - -c
+          - mkdir /cgi-bin; echo "$$PAGE" >/cgi-bin/index.cgi; chmod +x /cgi-bin/*; httpd -p 8000 -h /; sleep 4; END
+        deploy: {{update_config: {{order: stop-first}}}}
+        x-cloudless:
+          ingress: [{{host: shop.test, port: 8000, tls: none}}]
+          rollout: {{minReady: 0s}}
+"""
+
+
+def test_a_site_that_returns_503_while_it_boots_is_deployed_or_restored_only_once_it_answers(shell, cluster):
+    shell.paste("cloudless node label agent-1 edge=true && cloudless network set --proxy-labels edge=true")
+    shell.write("compose.yaml", BOOTING_COMPOSE.replace("END", "exit 1"))
+    assert "keep crashing" in shell.compose("up", "-d", code=10).stderr
+    assert "HEALTHY" not in shell.compose("history").stdout
+
+    for version in (1, 2):
+        shell.write("compose.yaml", BOOTING_COMPOSE.replace("END", f"touch /booted; exec sleep 100{version}"))
+        shell.compose("up", "-d")
+        assert fetch_status(cluster) == 200
+    with record_statuses(cluster) as statuses:
+        shell.compose("rollback")
+        assert fetch_status(cluster) == 200
+    assert statuses == {200}

@@ -238,6 +238,7 @@ def _from_entry(name: str, entry: agent_pb2.JournaledTask) -> LocalTask:
         crash_history=observed.crash_history,
         down_since_ms=observed.down_since_ms,
         hostname=observed.hostname,
+        page_error=observed.page_error,
         held_up=entry.held_up,
         fence_expired=entry.fence_expired,
         repeated=max(0, observed.attempt - 1 - observed.restarts),

@@ -10,8 +10,9 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from cloudless.adapters.http.page_probe import RESPONSE_TIMEOUT_S, PageProbe
-from cloudless.core.model import BaselineRequest, PageBaseline, Route, TaskState
+from cloudless.core.model import BaselineRequest, PageBaseline, PageError, Route, TaskState
 from cloudless.core.tasks.state_machine_types import LocalTask
+from cloudless.core.text.page_errors import SKIP_CHECK_ADVICE, describe_page_error
 
 NEW_VERSION_TIMEOUT_S = 30.0
 """Longer than the timeout of the baseline, so that a page that was already slow does not fail a release."""
@@ -25,16 +26,16 @@ class PageFailure(NamedTuple):
 
 
 async def check_required_pages(host: str, task: LocalTask, routes: Sequence[Route]) -> PageFailure | None:
+    if (error := await find_page_error(host, task, routes)) is None:
+        return None
+    message = f"{describe_page_error(error)}, but it worked before this release ({SKIP_CHECK_ADVICE})"
+    return PageFailure(error.status, message)
+
+
+async def find_page_error(host: str, task: LocalTask, routes: Sequence[Route]) -> PageError | None:
     statuses = await fetch_statuses(host, task, routes, NEW_VERSION_TIMEOUT_S)
-    for page, status in statuses.items():
-        if not _is_working(status):
-            result = f"returns status {status}" if status else "returns no HTTP response"
-            return PageFailure(
-                status,
-                f"the home page of {page} {result}, but it worked before this release (to turn off this check, add "
-                "`x-cloudless: {rollout: {skipHomePageCheck: true}}` to the service)",
-            )
-    return None
+    errors = (PageError(page=page, status=status) for page, status in statuses.items() if not _is_working(status))
+    return next(errors, None)
 
 
 async def fetch_statuses(host: str, task: LocalTask, routes: Sequence[Route], timeout_s: float) -> dict[str, int]:

@@ -19,14 +19,14 @@ import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from loguru import logger
 
 from cloudless.adapters.http.probes import probe_http, probe_tcp
 from cloudless.agent.tasks.actions.start_limiter import StartLimiter
-from cloudless.agent.tasks.home_pages import NEW_VERSION_TIMEOUT_S, PageFailure, check_required_pages
+from cloudless.agent.tasks.home_pages import NEW_VERSION_TIMEOUT_S, PageFailure, check_required_pages, find_page_error
 from cloudless.agent.tasks.port_checks import PortFailure, PortWatch, check_port
 from cloudless.core.model import ExecutorKind, Probe, ProbeKind, Route
 from cloudless.core.tasks.probes import (
@@ -41,8 +41,9 @@ from cloudless.core.tasks.probes import (
     next_try_s,
     probes_of,
 )
-from cloudless.core.tasks.readiness_budget import ReadinessBudget
-from cloudless.core.tasks.state_machine_types import LocalTask, Probed, ProbePurpose
+from cloudless.core.tasks.readiness_budget import PageWait, ReadinessBudget
+from cloudless.core.tasks.state_machine_types import LocalTask, PagesChecked, Probed, ProbePurpose
+from cloudless.core.text.page_errors import describe_page_error
 from cloudless.errors import ExecutorError, NotFound, PermanentError
 from cloudless.ports import Clock, ExecRequest, Executor, StartRequest
 
@@ -57,12 +58,13 @@ IMAGE_RETRY_S = 1.0
 
 
 class CheckResult(NamedTuple):
-    """The result of one check. The last two fields are set if only a required port or page has failed."""
+    """The result of one check. The last three fields are set if only a port or a page has failed."""
 
     answer: ProbeAnswer
     message: str = ""
     port_failure: PortFailure | None = None
     page_failure: PageFailure | None = None
+    awaits_page: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +103,8 @@ class _Loops:
     is_ready: bool
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     required_pages: tuple[Route, ...] = ()
+    awaited_pages: tuple[Route, ...] = ()
+    page_wait: PageWait = field(default_factory=PageWait)
     suspensions: int = 0
     log: CheckLog = field(default_factory=CheckLog)
     is_passing: bool = False
@@ -121,7 +125,7 @@ class Prober:
         clock: Clock,
         starts_max: int,
         find: Callable[[LocalTask], ProbeTarget | None],
-        on_result: Callable[[str, Probed], None],
+        on_result: Callable[[str, Probed | PagesChecked], None],
         spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         before_ready: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
@@ -142,15 +146,18 @@ class Prober:
         """Start or stop the probes of a task, depending on its current state."""
         probes = [] if self._closed else list(probes_of(task))
         pages = () if task.down_since_ms else task.desired.required_pages  # Only the first start is checked.
+        has_served = (task.ready or task.down_since_ms) and not task.page_error
+        awaited_pages = () if has_served else task.desired.awaited_pages
         loops = self._loops.get(task.id)
         if loops is not None and probes and loops.attempt == task.attempt:
             loops.is_ready = task.ready
             loops.required_pages = pages
+            loops.awaited_pages = awaited_pages
             return
         self.forget(task.id)
         if probes:
             tasks = [self._spawn(self._probe(task, purpose, probe)) for purpose, probe in probes]
-            self._loops[task.id] = _Loops(task.attempt, task.ready, tasks, pages)
+            self._loops[task.id] = _Loops(task.attempt, task.ready, tasks, pages, awaited_pages)
 
     def get_check_log(self, task_id: str) -> CheckLog:
         loops = self._loops.get(task_id)
@@ -231,7 +238,7 @@ class Prober:
 
     def _counts_as_failure(self, task: LocalTask, result: CheckResult) -> bool:
         is_outage = self.is_docker_failing and task.desired.spec.executor is ExecutorKind.DOCKER
-        return result.answer is ProbeAnswer.FAILURE and not is_outage
+        return result.answer is ProbeAnswer.FAILURE and not is_outage and not result.awaits_page
 
     async def _deliver(self, task: LocalTask, answer: ProbeAnswer, event: Probed) -> None:
         self.results[event.purpose, answer] += 1
@@ -268,9 +275,25 @@ class Prober:
             result = await self._check(task, probe, target)
             if result.answer is ProbeAnswer.SUCCESS and not (loops.is_ready or loops.is_passing):
                 result = await _check_requirements(task, probe, target, loops.required_pages)
+            if result.answer is ProbeAnswer.SUCCESS and loops.awaited_pages and is_port_check(probe):
+                result = await self._check_awaited_pages(task, probe, target, loops)
             if loops.suspensions == suspensions:
                 return result
         return CheckResult(ProbeAnswer.UNKNOWN, "the task was frozen for a backup")
+
+    async def _check_awaited_pages(
+        self, task: LocalTask, probe: Probe, target: ProbeTarget, loops: _Loops
+    ) -> CheckResult:
+        """Report the result of the pages before the task can become ready. They never make a ready task unready."""
+        started_s = self._clock.monotonic_s()
+        error = await find_page_error(target.host, task, loops.awaited_pages)
+        if error is not None:
+            loops.page_wait.record_failure(error.status, started_s, self._clock.monotonic_s())
+            error = replace(error, is_overdue=loops.page_wait.is_overdue(probe.start_period_s))
+        self._on_result(task.id, PagesChecked(task.attempt, error))
+        if error is None or loops.is_ready or loops.is_passing or not loops.page_wait.delays_readiness:
+            return CheckResult(ProbeAnswer.SUCCESS)
+        return CheckResult(ProbeAnswer.FAILURE, describe_page_error(error), awaits_page=True)
 
     async def _check(self, task: LocalTask, probe: Probe, target: ProbeTarget) -> CheckResult:
         if is_port_check(probe):

@@ -18,6 +18,7 @@ from cloudless.client.compose.safeguards.common_ports import plan_with_free_port
 from cloudless.client.compose.safeguards.deployment_confirmation import explain_conflicts, report_effects
 from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
 from cloudless.client.compose.safeguards.secret_replacements import check_values
+from cloudless.client.compose.start_first_advice import suggest_start_first
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
@@ -77,6 +78,7 @@ def dry_run_deployment(
     _set_action(
         prepared.conversion, planned, plan_up(prepared.desired, prepared.cluster.observed, updated=updated), MAY_CHANGE
     )
+    suggest_start_first(invocation.client, invocation.namespace, planned)
     return (
         [
             *port_steps,

@@ -36,10 +36,12 @@ from cloudless.core.compose.plan.observed_state import ObservedProject, Observed
 from cloudless.core.compose.plan.project_workloads import has_pending_start, is_stopped
 from cloudless.core.compose.plan.steps import RestartReason, StartupPlan
 from cloudless.core.compose.project import Project
-from cloudless.core.model import StartCondition
+from cloudless.core.model import PageError, StartCondition
 from cloudless.core.reason_codes import ReasonCode
+from cloudless.core.text.page_errors import SKIP_CHECK_ADVICE, describe_page_error
 from cloudless.core.text.schedules import describe_next_run
 from cloudless.errors import RolloutFailed, WaitTimeout
+from cloudless.rpc.codec import from_message
 from cloudless.rpc.v1.objects_pb2 import START_CONDITION_COMPLETED, START_CONDITION_STARTED, StartAfter
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, Workload
 
@@ -322,6 +324,8 @@ class _StartupTracker:
         is_done, missing = check_rollout(response, goal)
         if response.crashes >= CRASHES_MIN and not is_done:
             return self._record_crashes(record.name, response.last_crash)
+        if response.HasField("page_error") and summary.running:
+            return self._await_page(record.name, from_message(response.page_error, PageError))
         # Scaling up is not a rollout, so the cluster does not wait until the new replicas have been running for a
         # while.
         is_available = response.available >= summary.desired or not response.HasField("available")
@@ -336,6 +340,13 @@ class _StartupTracker:
         if summary.active > max(summary.updated, summary.desired):  # New tasks are running next to old tasks.
             counts = f"{response.available} of {summary.desired} updated"
         return "; ".join(response.hindrances) or _describe_monitoring(response) or counts
+
+    def _await_page(self, name: str, error: PageError) -> str:
+        """Return what the service waits for. Raises RolloutFailed if its home page is overdue."""
+        problem = describe_page_error(error)
+        if error.is_overdue:
+            raise RolloutFailed(f"workload {self.namespace}/{name} is running, but {problem} ({SKIP_CHECK_ADVICE})")
+        return problem
 
     def _are_others_starting(self, name: str) -> bool:
         others = set(self.list_pending()) - {name, *self._waiting, *self.crashing}

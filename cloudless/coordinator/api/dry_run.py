@@ -16,7 +16,11 @@ from cloudless.core.manifest import WorkloadManifest, diff_fields, diff_values
 from cloudless.core.model import TaskDesired, WorkloadRecord
 from cloudless.core.network.external_access.change_warnings import diff_network_defaults, list_interruption_warnings
 from cloudless.core.orchestration import SpecChange, predict_actions
-from cloudless.core.orchestration.start_first.interruptions import describe_hold, predict_interruption
+from cloudless.core.orchestration.start_first.interruptions import (
+    describe_hold,
+    list_stop_first_volumes,
+    predict_interruption,
+)
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.state import View, Workload
 from cloudless.core.volumes.multi_writer_warnings import find_writer_warnings
@@ -60,6 +64,7 @@ def plan_manifests(
             revision=item.existing.mod_revision if item.existing else 0,
             changes_template=_changes_template(item),
             interruption_reason=interruption and interruption + describe_hold(view, item.change.record),
+            stop_first_volumes=list_stop_first_volumes(view, item.change.record) if interruption else (),
             interrupted=bool(interruption) and _changes_template(item),
             fields=_to_fields(_diff(item)),
             starts=[_to_planned(task, item.change.record) for task in actions.starts],

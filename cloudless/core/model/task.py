@@ -168,6 +168,18 @@ class PageBaseline(Evolving):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PageError(Evolving):
+    """An awaited home page that has not worked yet. `status` is 0 if there was no HTTP response.
+
+    `is_overdue` means that the page has failed for longer than a start may take.
+    """
+
+    page: str = ""
+    status: int = 0
+    is_overdue: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskDesired(Record):
     """The desired state and node assignment of a task, as decided by the leader.
 
@@ -197,6 +209,7 @@ class TaskDesired(Record):
     - `fence` is set if the task mounts a volume with automatic failover.
     - `hostname` is the host name that the replica keeps (`core.tasks.hostnames`), or "" for the default.
     - `required_pages` lists the routes whose home page must work before the task first becomes ready.
+    - `awaited_pages` lists the routes whose home page delays readiness only briefly, and is checked until it works.
     - `discards_container` makes the agent remove the container as soon as the task has terminated, to free disk space.
     - `next_node_id` is the node that downloads the task's image before the task stops and is replaced there.
 
@@ -242,6 +255,7 @@ class TaskDesired(Record):
     reverted_folder_digests: tuple[str, ...] = ()
     baseline_request: BaselineRequest | None = None
     required_pages: tuple[Route, ...] = ()
+    awaited_pages: tuple[Route, ...] = ()
     discards_container: bool = False
     next_node_id: str = ""
     step: int = 0
@@ -332,6 +346,7 @@ class TaskObserved(Record):
     down_since_ms: int = 0
     hostname: str = ""
     baseline: PageBaseline | None = None
+    page_error: PageError | None = None
     was_ready: bool = False
     access_mark: str = ""
     progress: TaskProgress = TaskProgress.NONE

@@ -31,7 +31,7 @@ from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.pressure_rules import describe_full_disk_of
 from cloudless.core.orchestration.slot_reconciler import SlotReconciler
 from cloudless.core.orchestration.slot_selection import choose_slots, task_rank
-from cloudless.core.orchestration.start_first.home_page_check import list_required_pages
+from cloudless.core.orchestration.start_first.home_page_check import list_awaited_pages, list_required_pages
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory
 from cloudless.core.orchestration.task_start_requests import OutgoingTask, StartRequest, request_for_vacant_slot
 from cloudless.core.orchestration.task_transactions import create_task, stop_task
@@ -281,6 +281,7 @@ class PerNodeReconciler(SlotReconciler):
                 self.stamp,
                 start_request.reason,
                 required_pages=pages,
+                awaited_pages=list_awaited_pages(self.view, self.workload.record, template.generation),
             )
             start = bind(self.view, start, binding, {})
             self.changes.append(assign_hostname(self.view, self.workload.record, start))

@@ -21,7 +21,7 @@ from cloudless.core.orchestration.pressure_rules import (
 )
 from cloudless.core.orchestration.reconcile_policy import keeps_lost_task
 from cloudless.core.orchestration.sidecars.owner_binding import choose_owner, pin_to_owner
-from cloudless.core.orchestration.start_first.home_page_check import list_required_pages
+from cloudless.core.orchestration.start_first.home_page_check import list_awaited_pages, list_required_pages
 from cloudless.core.orchestration.stop_planner import StopPlanner
 from cloudless.core.orchestration.task_inventory import Slot, tasks_of
 from cloudless.core.orchestration.task_start_requests import (
@@ -115,6 +115,7 @@ class StartPlanner(StopPlanner):
                     owner_task_id=self._owners[number].id if number in self._owners else "",
                     overlapped_task_id=start_request.overlapped_task_id,
                     required_pages=list_required_pages(self.view, self.workload.record, template.generation),
+                    awaited_pages=list_awaited_pages(self.view, self.workload.record, template.generation),
                 )
                 times_ms = find_folder_times(
                     self.view, self.workload.record, template.generation, template.spec.volumes

@@ -83,6 +83,7 @@ def create_task(
     owner_task_id: str = "",
     overlapped_task_id: str = "",
     required_pages: tuple[Route, ...] = (),
+    awaited_pages: tuple[Route, ...] = (),
 ) -> Change:
     """Return the change that starts a task."""
     record = workload.record
@@ -101,6 +102,7 @@ def create_task(
         owner_task_id=owner_task_id,
         overlapped_task_id=overlapped_task_id,
         required_pages=required_pages,
+        awaited_pages=awaited_pages,
     )
     key = keys.task_desired(task_id)
     return Change(

@@ -16,6 +16,10 @@ CLOSED_PORT_S = 300.0
 """How long a task may listen on no port at all, or report that it is still starting."""
 PAGE_ERROR_S = 60.0
 """How long a required page may return an application error."""
+STARTING_PAGE_HOLD_S = 30.0
+"""How long an awaited page that is still starting keeps visitors away from its task."""
+PAGE_ERROR_HOLD_S = 5.0
+"""The same limit for a page that returns an application error."""
 _STARTING_STATUSES = (0, 502, 503, 504)
 """A web server in the container returns 502 or 504 while the application behind it starts. 0 is no response."""
 
@@ -63,3 +67,27 @@ class ReadinessBudget:
         self._elsewhere_s = self._elsewhere_s + elapsed_s if listens_elsewhere else 0.0
         is_exhausted = self._closed_s >= CLOSED_PORT_S or self._elsewhere_s >= WRONG_PORT_S
         return message if is_exhausted and self._starting_s >= self.probe.start_period_s else ""
+
+
+@dataclass(slots=True)
+class PageWait:
+    """The failures of the awaited home pages in one attempt. Unlike a required page, they delay readiness briefly."""
+
+    _failing_s: float = 0.0
+    _error_s: float = 0.0
+    _checked_s: float | None = None
+
+    def record_failure(self, status: int, started_s: float, now_s: float) -> None:
+        """Record a failed request that ran from `started_s` to `now_s`."""
+        elapsed_s = now_s - (started_s if self._checked_s is None else self._checked_s)
+        self._checked_s = now_s
+        self._failing_s += elapsed_s
+        self._error_s = 0.0 if status in _STARTING_STATUSES else self._error_s + elapsed_s
+
+    @property
+    def delays_readiness(self) -> bool:
+        return self._failing_s < STARTING_PAGE_HOLD_S and self._error_s < PAGE_ERROR_HOLD_S
+
+    def is_overdue(self, start_period_s: float) -> bool:
+        is_exhausted = self._failing_s >= CLOSED_PORT_S or self._error_s >= PAGE_ERROR_S
+        return is_exhausted and self._failing_s >= start_period_s

@@ -45,6 +45,7 @@ from cloudless.core.tasks.state_machine_types import (
     Interrupted,
     LocalTask,
     Moment,
+    PagesChecked,
     Probed,
     ProbePurpose,
     Remove,
@@ -180,6 +181,7 @@ def observe(task: LocalTask, *, node_id: str, host: str) -> TaskObserved:
         crash_history=task.crash_history,
         down_since_ms=task.down_since_ms,
         hostname=task.hostname,
+        page_error=task.page_error,
         was_ready=_is_serving(task) or task.down_since_ms > 0,
     )
 
@@ -534,6 +536,12 @@ def _probed(task: LocalTask, event: Probed, now: Moment) -> Outcome:
     return (after, ()) if after == task else (_update_message(after), (Report(),))
 
 
+def _pages_checked(task: LocalTask, event: PagesChecked, now: Moment) -> Outcome:
+    if event.attempt != task.attempt or event.error == task.page_error:
+        return task, ()
+    return replace(task, page_error=event.error), (Report(),)
+
+
 def _fail_liveness(task: LocalTask, error: str, now: Moment) -> Outcome:
     """Stop a task's current run because its liveness probe failed. The restart policy applies after the attempt has
     exited.
@@ -697,6 +705,7 @@ _TABLE: dict[tuple[TaskState, type[Any]], Handler] = {
     (_S.RUNNING, Exited): _exited,
     (_S.RUNNING, StatusMessageChanged): _status_message_changed,
     (_S.RUNNING, Probed): _probed,
+    (_S.RUNNING, PagesChecked): _pages_checked,
     (_S.RUNNING, Discovered): _discovered,
     (_S.RUNNING, Annotated): _annotated,
     **{(state, Annotated): _report_hostname for state in _S if state is _S.BACKOFF or is_final(state)},

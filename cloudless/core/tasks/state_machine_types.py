@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from cloudless.core.model import Desired, Instance, TaskDesired, TaskState
-from cloudless.core.model.task import CrashHistory
+from cloudless.core.model.task import CrashHistory, PageError
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,8 @@ class LocalTask:
     - `attempt_started_s`: the start time of the attempt, in monotonic seconds.
     - `unhealthy`: the reason why this node is stopping the current attempt, or "" if it is not.
     - `unready`: the reason why the current attempt is not ready, if known.
-    - `reason_code`, `readiness_failure`, `crash_history`, `down_since_ms`, `hostname`: see `TaskObserved`.
+    - `reason_code`, `readiness_failure`, `crash_history`, `down_since_ms`, `hostname`, `page_error`: see
+      `TaskObserved`.
     - `note`: the executor's status message for the current attempt.
     - `held_up`: whether an agent problem blocked the last attempt, or the attempt was interrupted. The next attempt
       then does not count as a restart.
@@ -72,6 +73,7 @@ class LocalTask:
     repeated: int = 0
     fence_expired: bool = False
     hostname: str = ""
+    page_error: PageError | None = None
 
     @property
     def id(self) -> str:
@@ -217,6 +219,14 @@ class Probed:
 
 
 @dataclass(frozen=True, slots=True)
+class PagesChecked:
+    """Event: the attempt's awaited home pages have been requested. `error` is None if they all work."""
+
+    attempt: int
+    error: PageError | None
+
+
+@dataclass(frozen=True, slots=True)
 class Discovered:
     """Event: the attempt listens on newly discovered ports. `ports` maps their names to port numbers on the node."""
 
@@ -257,6 +267,7 @@ Event = (
     | BackoffOver
     | StatusMessageChanged
     | Probed
+    | PagesChecked
     | Discovered
     | Annotated
     | Accessed

@@ -5884,6 +5884,7 @@ class TaskDesired(_message.Message):
     MARKS_PREEXISTING_CHANGES_FIELD_NUMBER: _builtins.int
     BASELINE_REQUEST_FIELD_NUMBER: _builtins.int
     REQUIRED_PAGES_FIELD_NUMBER: _builtins.int
+    AWAITED_PAGES_FIELD_NUMBER: _builtins.int
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
     NEXT_NODE_ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
@@ -5975,6 +5976,10 @@ class TaskDesired(_message.Message):
     def required_pages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]:
         """The routes whose home page must work before the task first becomes ready."""
 
+    @_builtins.property
+    def awaited_pages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]:
+        """The routes whose home page delays the task's readiness only briefly, and is checked until it works."""
+
     def __init__(
         self,
         *,
@@ -6015,13 +6020,14 @@ class TaskDesired(_message.Message):
         marks_preexisting_changes: _builtins.bool = ...,
         baseline_request: Global___BaselineRequest | None = ...,
         required_pages: _abc.Iterable[Global___Route] | None = ...,
+        awaited_pages: _abc.Iterable[Global___Route] | None = ...,
         discards_container: _builtins.bool = ...,
         next_node_id: _builtins.str = ...,
         step: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "step", b"step", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "awaited_pages", b"awaited_pages", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "step", b"step", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6078,6 +6084,36 @@ class PageBaseline(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PageBaseline: _TypeAlias = PageBaseline  # noqa: Y015
+
+@_typing.final
+class PageError(_message.Message):
+    """An awaited home page that has not worked yet."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PAGE_FIELD_NUMBER: _builtins.int
+    STATUS_FIELD_NUMBER: _builtins.int
+    IS_OVERDUE_FIELD_NUMBER: _builtins.int
+    page: _builtins.str
+    """The first host and path of the route."""
+    status: _builtins.int
+    """0 if there was no HTTP response."""
+    is_overdue: _builtins.bool
+    """Whether the page has failed for longer than a start may take."""
+    def __init__(
+        self,
+        *,
+        page: _builtins.str = ...,
+        status: _builtins.int = ...,
+        is_overdue: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_overdue", b"is_overdue", "page", b"page", "status", b"status"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PageError: _TypeAlias = PageError  # noqa: Y015
 
 @_typing.final
 class PrefetchRequest(_message.Message):
@@ -6206,6 +6242,7 @@ class TaskObserved(_message.Message):
     DOWN_SINCE_MS_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     BASELINE_FIELD_NUMBER: _builtins.int
+    PAGE_ERROR_FIELD_NUMBER: _builtins.int
     WAS_READY_FIELD_NUMBER: _builtins.int
     ACCESS_MARK_FIELD_NUMBER: _builtins.int
     PROGRESS_FIELD_NUMBER: _builtins.int
@@ -6273,6 +6310,10 @@ class TaskObserved(_message.Message):
     def baseline(self) -> Global___PageBaseline:
         """The result of `TaskDesired.baseline_request`."""
 
+    @_builtins.property
+    def page_error(self) -> Global___PageError:
+        """Set while one of `TaskDesired.awaited_pages` has not worked yet."""
+
     def __init__(
         self,
         *,
@@ -6306,13 +6347,14 @@ class TaskObserved(_message.Message):
         down_since_ms: _builtins.int = ...,
         hostname: _builtins.str = ...,
         baseline: Global___PageBaseline | None = ...,
+        page_error: Global___PageError | None = ...,
         was_ready: _builtins.bool = ...,
         access_mark: _builtins.str = ...,
         progress: Global___TaskProgress.ValueType = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "baseline", b"baseline", "crash_history", b"crash_history", "fence", b"fence", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "baseline", b"baseline", "crash_history", b"crash_history", "fence", b"fence", "page_error", b"page_error", "prefetch", b"prefetch", "ready", b"ready", "retries", b"retries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "access_mark", b"access_mark", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "progress", b"progress", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id", "was_ready", b"was_ready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "_retries", b"_retries", "access_mark", b"access_mark", "attempt", b"attempt", "baseline", b"baseline", "crash_history", b"crash_history", "declared_paths", b"declared_paths", "down_since_ms", b"down_since_ms", "ephemeral_paths", b"ephemeral_paths", "exit_code", b"exit_code", "fence", b"fence", "finished_at_ms", b"finished_at_ms", "folder_warning", b"folder_warning", "gpus", b"gpus", "host", b"host", "hostname", b"hostname", "message", b"message", "node_id", b"node_id", "page_error", b"page_error", "pid", b"pid", "ports", b"ports", "prefetch", b"prefetch", "probe_failures", b"probe_failures", "progress", b"progress", "readiness_failure", b"readiness_failure", "ready", b"ready", "ready_since_ms", b"ready_since_ms", "reason_code", b"reason_code", "restarts", b"restarts", "retries", b"retries", "sequence", b"sequence", "signal", b"signal", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id", "was_ready", b"was_ready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015

@@ -1312,6 +1312,7 @@ class PlannedWorkload(_message.Message):
     OVERWRITTEN_EDITS_FIELD_NUMBER: _builtins.int
     INTERRUPTION_REASON_FIELD_NUMBER: _builtins.int
     INTERRUPTED_FIELD_NUMBER: _builtins.int
+    STOP_FIRST_VOLUMES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -1350,6 +1351,10 @@ class PlannedWorkload(_message.Message):
     def overwritten_edits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConsoleEdit]:
         """The console edits of a Compose service that the manifest would overwrite."""
 
+    @_builtins.property
+    def stop_first_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The volumes that are the only cause of the interruption. Their contents have not been checked for a database."""
+
     def __init__(
         self,
         *,
@@ -1368,10 +1373,11 @@ class PlannedWorkload(_message.Message):
         overwritten_edits: _abc.Iterable[Global___ConsoleEdit] | None = ...,
         interruption_reason: _builtins.str = ...,
         interrupted: _builtins.bool = ...,
+        stop_first_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "interrupted", b"interrupted", "interruption_reason", b"interruption_reason", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "interrupted", b"interrupted", "interruption_reason", b"interruption_reason", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stop_first_volumes", b"stop_first_volumes", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1593,6 +1599,7 @@ class GetRolloutResponse(_message.Message):
     REASON_CODES_FIELD_NUMBER: _builtins.int
     WAIT_FIELD_NUMBER: _builtins.int
     START_FAILED_FIELD_NUMBER: _builtins.int
+    PAGE_ERROR_FIELD_NUMBER: _builtins.int
     ONGOING_WORK_FIELD_NUMBER: _builtins.int
     available: _builtins.int
     """The number of replicas whose task uses the latest template and has either been ready for minReady or succeeded."""
@@ -1660,6 +1667,10 @@ class GetRolloutResponse(_message.Message):
     def wait(self) -> Global___RolloutWait:
         """Absent if the leader is about to act, or if only the tasks themselves are starting or stopping."""
 
+    @_builtins.property
+    def page_error(self) -> _objects_pb2.PageError:
+        """A home page that has not worked yet on a new task of a Compose service, even if that task is ready."""
+
     def __init__(
         self,
         *,
@@ -1684,11 +1695,12 @@ class GetRolloutResponse(_message.Message):
         reason_codes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         wait: Global___RolloutWait | None = ...,
         start_failed: _builtins.bool | None = ...,
+        page_error: _objects_pb2.PageError | None = ...,
         ongoing_work: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "crashes", b"crashes", "header", b"header", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "page_error", b"page_error", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "workload", b"workload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_available", b"_available", "_available_in_s", b"_available_in_s", "_crashes", b"_crashes", "_last_crash", b"_last_crash", "_ongoing_work", b"_ongoing_work", "_prefetch_error", b"_prefetch_error", "_readiness_failure", b"_readiness_failure", "_rollback_in_s", b"_rollback_in_s", "_start_failed", b"_start_failed", "_surplus", b"_surplus", "_waited_s", b"_waited_s", "available", b"available", "available_in_s", b"available_in_s", "blocked_by", b"blocked_by", "crashes", b"crashes", "crashing", b"crashing", "header", b"header", "hindrances", b"hindrances", "last_crash", b"last_crash", "ongoing_work", b"ongoing_work", "outcome", b"outcome", "page_error", b"page_error", "prefetch_error", b"prefetch_error", "readiness_failure", b"readiness_failure", "reason_codes", b"reason_codes", "rollback_in_s", b"rollback_in_s", "rollout", b"rollout", "second_server", b"second_server", "start_failed", b"start_failed", "surplus", b"surplus", "wait", b"wait", "waited_s", b"waited_s", "waiting", b"waiting", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__available: _TypeAlias = _typing.Literal["available"]  # noqa: Y015
     _WhichOneofArgType__available: _TypeAlias = _typing.Literal["_available", b"_available"]  # noqa: Y015

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core.model import Port, TaskDesired, TaskSpec, TaskState
-from cloudless.core.model.task import CrashHistory
+from cloudless.core.model.task import CrashHistory, PageError
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 
@@ -18,5 +18,5 @@ def build_local(task_id: str = "t1") -> LocalTask:
         ready=False, ready_since_ms=13, probe_failures=2, unhealthy="not live", unready="not ready",
         held_up=True, fence_expired=True, repeated=1, readiness_failure="no listener",
         crash_history=CrashHistory(count=3, incidents_ms=(1, 2), reason="exited"), down_since_ms=2, hostname="a1",
-        reason_code="exited",
+        reason_code="exited", page_error=PageError(page="shop.test", status=503, is_overdue=True),
     )  # fmt: skip

@@ -32,6 +32,7 @@ from cloudless.core.orchestration import SpecChange, count_planned, explain_work
 from cloudless.core.orchestration.current_wait import CurrentWait
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
+from cloudless.core.orchestration.start_first.home_page_check import find_page_error
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.registry_images.selection import renew_images
@@ -231,6 +232,8 @@ def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRoll
         wait=_to_wait_message(explanation.wait),
         start_failed=explanation.start_failed or None,
     )
+    if page_error := find_page_error(view, record):
+        response.page_error.CopyFrom(codec.to_message(page_error, objects_pb2.PageError))
     rollout = find_rollout(view, record)
     if rollout is not None and rollout.record.rollout == record.rollout_generation:
         response.rollout.CopyFrom(codec.to_message(rollout.record, objects_pb2.RolloutRecord))

@@ -13,9 +13,11 @@ from cloudless.core.model import (
     ReleaseStatus,
     ReleaseSummary,
 )
+from cloudless.core.orchestration.start_first.home_page_check import find_page_error
 from cloudless.core.plan import Change, PutRecord
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
+from cloudless.core.text.page_errors import describe_page_error
 from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.names import IMAGE_VOLUME, parse_name
 
@@ -44,7 +46,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
         return interrupt(summary, "services were removed before they became ready")
     running = [state for state in states if not is_stopped(state.record)]
     for state in running:
-        if failure := state.find_failure():
+        if failure := state.find_failure() or _find_page_failure(state):
             reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
             summary = replace(summary, failed_workload=state.record.name)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
@@ -54,9 +56,14 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
     stopped += [state for state in running if not state.record.spec.replicas and state.released.spec.replicas]
     if any(state.service in changed for state in stopped):
         return summary
-    if all(state.is_ready() for state in running):
+    if all(state.is_ready() and not find_page_error(view, state.record) for state in running):
         return _with_status(view, namespace, replace(summary, failed_workload=None), ReleaseStatus.HEALTHY, "")
     return summary
+
+
+def _find_page_failure(state: ServiceState) -> Failure | None:
+    error = find_page_error(state.view, state.record)
+    return Failure("serves only errors", describe_page_error(error)) if error and error.is_overdue else None
 
 
 def describe_failure(state: ServiceState, failure: Failure) -> str:

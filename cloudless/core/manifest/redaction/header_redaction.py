@@ -28,6 +28,8 @@ def redact_task_headers(task: TaskDesired) -> TaskDesired:
     """Redact the routes that a task has for the home page check."""
     if request := task.baseline_request:
         task = replace(task, baseline_request=replace(request, routes=_redact_routes(request.routes)))
+    if task.awaited_pages:
+        task = replace(task, awaited_pages=_redact_routes(task.awaited_pages))
     return replace(task, required_pages=_redact_routes(task.required_pages)) if task.required_pages else task
 
 

@@ -6,7 +6,11 @@
     ─► the leader stores `RolloutRecord.working_pages` ─► new tasks are created with `TaskDesired.required_pages`
 
 No task is replaced until the baseline is stored, so it survives a stop-first update and a leader change. A page without
-a result is not checked. The task template is not involved, so turning the check on or off restarts nothing.
+a result is not required. The task template is not involved, so turning the check on or off restarts nothing.
+
+A first deployment, a rollback and the update of a broken site have no working version that could keep the visitors.
+Their tasks get `TaskDesired.awaited_pages` instead, which delay readiness only briefly. While such a page fails, the
+agent reports `TaskObserved.page_error`, and the release is not healthy. That never causes an automatic rollback.
 """
 
 from __future__ import annotations
@@ -15,18 +19,29 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.model import BaselineRequest, RolloutPhase, RolloutRecord, Route, ServiceSpec, WorkloadRecord
+from cloudless.core.feature_gates import SAFE_DEFAULTS
+from cloudless.core.model import (
+    BaselineRequest,
+    PageError,
+    ReleaseStatus,
+    RolloutPhase,
+    RolloutRecord,
+    Route,
+    ServiceSpec,
+    WorkloadRecord,
+)
 from cloudless.core.model.service import RouteProtocol
 from cloudless.core.network.service_discovery.endpoints import is_serving
 from cloudless.core.orchestration.revisions import find_revision, find_rollout
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.cluster_view import Task, View, feature_level_of
 from cloudless.core.state.preview_catalog import is_production
-from cloudless.core.state.releases import is_rollback, is_rolled_back_with_release
+from cloudless.core.state.releases import find_project, is_compose_service, is_rollback, is_rolled_back_with_release
 from cloudless.core.tasks.port_matching import fit_service
 from cloudless.core.tasks.probes import is_port_check
 from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.versions import has_reached
 
 BASELINE_TIMEOUT_S = 30.0
 """Allows for two probes that time out, and for the restart of an agent."""
@@ -79,11 +94,34 @@ def list_required_pages(view: View, record: WorkloadRecord, generation: int) -> 
     return tuple(route for route in _select_routes(record.spec.service) if route.home_page in status.working_pages)
 
 
+def list_awaited_pages(view: View, record: WorkloadRecord, generation: int) -> tuple[Route, ...]:
+    """Return the routes whose home page the newest release awaits from a new task of `generation`."""
+    if not _is_enabled(record) or generation != record.task_generation or not is_compose_service(record):
+        return ()
+    project = find_project(view, record.namespace)
+    if project is None or project.releases[-1].status not in (ReleaseStatus.DEPLOYING, ReleaseStatus.FAILED):
+        return ()
+    if not has_reached(feature_level_of(view), SAFE_DEFAULTS) or not is_production(view, record.namespace):
+        return ()
+    return () if list_required_pages(view, record, generation) else _select_routes(record.spec.service)
+
+
+def find_page_error(view: View, record: WorkloadRecord) -> PageError | None:
+    """Return an awaited page that has not worked yet on a current task. An overdue page takes precedence."""
+    if not _is_enabled(record):
+        return None
+    pages = {route.home_page for route in _select_routes(record.spec.service)}
+    tasks = (task for task in _list_replicas(view, record) if task.desired.task_generation == record.task_generation)
+    errors = (task.observed.page_error for task in tasks if task.observed and task.desired.awaited_pages)
+    current = (error for error in errors if error is not None and error.page in pages)
+    return max(current, key=lambda error: error.is_overdue, default=None)
+
+
 def plan_page_checks(view: View, record: WorkloadRecord, term: int) -> Iterator[Change]:
-    """Yield the changes that add or remove the baseline requests and required pages of existing tasks."""
-    if not record.rollout_generation or record.spec.readiness_probe is None:
+    """Yield the changes that add or remove the baseline requests and the checked pages of existing tasks."""
+    if record.spec.readiness_probe is None:
         return
-    requests = build_baseline_requests(view, record)
+    requests = build_baseline_requests(view, record) if record.rollout_generation else {}
     for task in _list_replicas(view, record):
         desired = task.desired
         request = requests.get(task.id)
@@ -91,10 +129,14 @@ def plan_page_checks(view: View, record: WorkloadRecord, term: int) -> Iterator[
         # An outdated task keeps its pages, so that a rejected version gets no traffic during its rollback.
         if pages and not requests and desired.task_generation == record.task_generation:
             pages = list_required_pages(view, record, desired.task_generation)
-        if (request, pages) != (desired.baseline_request, desired.required_pages):
+        awaited = desired.awaited_pages
+        if awaited and desired.task_generation == record.task_generation:  # A corrected route restarts no task.
+            awaited = _select_routes(record.spec.service) if _is_enabled(record) else ()
+        if (request, pages, awaited) != (desired.baseline_request, desired.required_pages, desired.awaited_pages):
             key = keys.task_desired(task.id)
+            updated = replace(desired, baseline_request=request, required_pages=pages, awaited_pages=awaited, term=term)
             yield Change(
-                puts=(PutRecord(key, replace(desired, baseline_request=request, required_pages=pages, term=term)),),
+                puts=(PutRecord(key, updated),),
                 preconditions=(Precondition(key, task.desired_revision),),
                 reason=f"update the home page check of {task.id}",
                 routine=True,

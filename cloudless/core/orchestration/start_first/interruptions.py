@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cloudless.core.model import RolloutStrategy, WorkloadMode, WorkloadRecord
+from cloudless.core.model import RolloutStrategy, TaskSpec, WorkloadMode, WorkloadRecord
 from cloudless.core.model.service import resolve_hold_timeout_s
 from cloudless.core.network.map.planned_gaps import is_stateful_server
 from cloudless.core.orchestration.placement_requests import build_placement_request
@@ -15,6 +15,7 @@ from cloudless.core.orchestration.start_first.update_order import (
     find_sidecar_conflict,
     find_stop_first_reason,
     fits_in_place,
+    is_writable_storage,
 )
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import Template
@@ -22,6 +23,8 @@ from cloudless.core.orchestration.volumes.image_volumes import find_slot_binding
 from cloudless.core.scheduling import FreeCapacity, Placed, place
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.task_template import build_task_spec
+from cloudless.core.volumes.claims import list_stored_volumes
+from cloudless.core.volumes.database_server_identity import starts_database_server
 
 
 def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapacity) -> str:
@@ -48,6 +51,39 @@ def predict_interruption(view: View, record: WorkloadRecord, capacity: FreeCapac
     if is_global:
         return "it is a global service"
     return "its update order is stop-first" + ("" if spec.service.routes else ", the default without an HTTP route")
+
+
+def list_stop_first_volumes(view: View, record: WorkloadRecord) -> list[str]:
+    """Return the writable volumes of a site if `order: start-first` would avoid its interruption, and otherwise none.
+
+    The caller must check that they contain no database.
+    """
+    spec = record.spec
+    tasks = [task for task in tasks_of(view, record.namespace, record.name) if task.active and not task.desired.run]
+    if not tasks or not chooses_order(spec) or starts_database_server(spec.image, (*spec.command, *spec.args)):
+        return []
+    old, template = tasks[0], Template(record.task_generation, build_task_spec(spec))
+    if _has_other_conflict(view, record, old, template):
+        return []
+    names = {volume.record.id: volume.record.name for volume in list_stored_volumes(view, record.namespace)}
+    mounts = [mount for mount in (*old.desired.spec.volumes, *spec.volumes) if is_writable_storage(mount)]
+    ids = {old.desired.volume_ids.get(mount.name, "") for mount in mounts}
+    # The contents of a host path, a network drive or a new mount are unknown.
+    is_known = ids <= names.keys() and all(mount in old.desired.spec.volumes for mount in mounts)
+    return sorted(names[volume_id] for volume_id in ids) if is_known else []
+
+
+def _has_other_conflict(view: View, record: WorkloadRecord, old: Task, template: Template) -> bool:
+    reader = old._replace(desired=replace(old.desired, spec=_with_read_only_volumes(old.desired.spec)))
+    if find_stop_first_reason(record, reader, Template(template.generation, _with_read_only_volumes(template.spec))):
+        return True
+    if find_sidecar_conflict(view, record):
+        return True
+    return _lacks_capacity(view, record, old, template, FreeCapacity(view, {}))
+
+
+def _with_read_only_volumes(spec: TaskSpec) -> TaskSpec:
+    return replace(spec, volumes=tuple(replace(mount, read_only=True) for mount in spec.volumes))
 
 
 def describe_hold(view: View, record: WorkloadRecord) -> str:

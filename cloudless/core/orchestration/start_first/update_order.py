@@ -7,7 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from cloudless.core.model import RolloutPhase, RolloutStrategy, TaskSpec, WorkloadMode, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import (
+    RolloutPhase,
+    RolloutStrategy,
+    TaskSpec,
+    Volume,
+    WorkloadMode,
+    WorkloadRecord,
+    WorkloadSpec,
+)
 from cloudless.core.orchestration.prefetch.prefetch_status import find_prefetch_status
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.task_inventory import tasks_of
@@ -68,6 +76,11 @@ def list_stop_first_notices(view: View, record: WorkloadRecord) -> list[str]:
     return sorted({task.reason for task in stopped if ReasonCode.STOPS_FIRST.matches(task.reason_code)})
 
 
+def is_writable_storage(volume: Volume) -> bool:
+    """Return whether a task writes to a mount that its replacement would share."""
+    return not volume.read_only and bool(volume.persistent or volume.host_path or volume.on_drive)
+
+
 def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> Iterator[str]:
     yield from _list_exclusive_resources(template.spec)
     yield from _list_exclusive_resources(old.desired.spec)
@@ -87,7 +100,7 @@ def _list_conflicts(record: WorkloadRecord, old: Task, template: Template) -> It
 
 def _list_exclusive_resources(spec: TaskSpec) -> Iterator[str]:
     for volume in spec.volumes:
-        if not volume.read_only and (volume.persistent or volume.host_path or volume.on_drive):
+        if is_writable_storage(volume):
             kind = "bind mount" if volume.host_path else "volume"
             yield f"it has a writable {kind} at {volume.mount_path}"
     if spec.container.host_network:

@@ -168,3 +168,16 @@ def test_up_prints_an_ordinary_wait_only_with_verbose(coordinator, monkeypatch, 
     done = run(coordinator, *command.split())
     assert "error: web has failed" in done.stderr
     assert ("waiting: web: starting" in done.stderr) is is_printed
+
+
+@pytest.mark.parametrize(("is_overdue", "exit_code"), [(False, 3), (True, 10)])
+def test_a_ready_service_whose_home_page_fails_is_not_running(coordinator, is_overdue, exit_code):
+    web = service("web", replicas=1)
+    web.summary.MergeFrom(workload_pb2.WorkloadSummary(desired=1, active=1, updated=1, running=1, ready=1))
+    hold(coordinator, web)
+    error = {"page": "shop.test", "status": 503, "is_overdue": is_overdue}
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, workload_pb2.GetRolloutResponse(workload=web, page_error=error))
+    done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "0.1")
+    assert done.exit_code == exit_code
+    assert "the home page of shop.test returns status 503" in done.stderr
+    assert ("skipHomePageCheck" in done.stderr) is is_overdue
