@@ -33,15 +33,7 @@ from cloudless.agent.state.volumes import VolumeStore
 from cloudless.agent.tasks.image_volumes.data_location_tracker import ImageVolumeState
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import HeldVolume
-from cloudless.errors import (
-    Conflict,
-    ExecutorUnavailable,
-    FieldViolation,
-    InsufficientDiskSpace,
-    InvalidSpec,
-    TemporaryError,
-    Unavailable,
-)
+from cloudless.errors import Conflict, FieldViolation, InsufficientDiskSpace, InvalidSpec, TemporaryError, Unavailable
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 
@@ -120,13 +112,8 @@ class AgentSnapshots:
     ) -> pb.ListPoolSnapshotsResponse:
         self._require_disk(request.agent_id)
         with self._convert_os_errors():
+            snapshots = await self._store.list_snapshots()
             copies = await self._list_copies(request.compared_volume_ids)
-            try:
-                snapshots = await self._store.list_snapshots()
-            except ExecutorUnavailable as error:
-                if not copies:
-                    raise
-                return pb.ListPoolSnapshotsResponse(snapshots=copies, pool_error=error.message)
             compared = [snapshot for snapshot in snapshots if snapshot.volume_id in request.compared_volume_ids]
             current = await asyncio.to_thread(select_current, self._store, compared)
         messages = [

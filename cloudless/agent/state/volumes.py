@@ -45,7 +45,7 @@ from cloudless.errors import Conflict, NotFound, PermanentError, TemporaryError
 STAGING_PREFIX = "."
 """The name prefix of a directory that is still being created. Such directories are removed when the agent starts."""
 VOLUMES, METADATA_DIR = "volumes", "volume-notes"
-RESTORE_POINTS = "volumes/restore_points"
+RESTORE_POINTS, PARTIAL_SUFFIX = "volumes/restore_points", ".partial"
 COPIED_SUFFIX, TOMBSTONE_SUFFIX = ".whole", ".gone"
 TOMBSTONES_MAX = 10_000
 """The maximum number of tombstones to keep. The oldest tombstones are removed first."""

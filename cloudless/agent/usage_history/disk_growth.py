@@ -13,7 +13,7 @@ from cloudless.adapters.host import tar_stream
 from cloudless.adapters.host.disk_stats import DiskSpace, measure_space
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE
-from cloudless.agent.state.volumes import STAGING_PREFIX, VOLUMES, volume_path
+from cloudless.agent.state.volumes import PARTIAL_SUFFIX, RESTORE_POINTS, STAGING_PREFIX, VOLUMES, volume_path
 from cloudless.agent.tasks.container_files import ContainerFiles
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.model import TaskState
@@ -101,7 +101,8 @@ class GrowthMonitor:
         tasks = self.runner.tasks.values()
         if any(task.state is TaskState.STARTING or (task.wanted and task.desired.prefetch) for task in tasks):
             return True
-        return await asyncio.to_thread(lambda: any((self.data_dir / VOLUMES).glob(f"{STAGING_PREFIX}*")))
+        patterns = f"{VOLUMES}/{STAGING_PREFIX}*", f"{RESTORE_POINTS}/*{PARTIAL_SUFFIX}"
+        return await asyncio.to_thread(lambda: any(any(self.data_dir.glob(pattern)) for pattern in patterns))
 
     async def _measure(self) -> dict[Item, int]:
         """Measure only what running tasks can write to."""

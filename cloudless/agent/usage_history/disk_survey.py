@@ -17,7 +17,7 @@ from cloudless.adapters.docker.executor import DockerExecutor
 from cloudless.adapters.host import tar_stream
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SUBVOLUMES, has_pool
-from cloudless.agent.state.volumes import VOLUMES
+from cloudless.agent.state.volumes import RESTORE_POINTS, VOLUMES
 from cloudless.agent.tasks.folder_downloads import FOLDERS
 from cloudless.agent.tasks.runner import TaskRunner
 from cloudless.core.backups.volumes.storage_nodes import DIRECTORY_NAME
@@ -90,7 +90,11 @@ class DiskSurveyor:
             for name in names:
                 measurements.append(Measurement(kind, name, await self._measure_directory(self._data_dir / name)))
         for path in await asyncio.to_thread(lambda: sorted((self._data_dir / VOLUMES).glob("*"))):
-            measurements.append(Measurement(Usage.VOLUME, path.name, await self._measure_directory(path)))
+            size_bytes = await self._measure_directory(path)
+            if path == self._data_dir / RESTORE_POINTS:
+                measurements.append(Measurement(Usage.RESTORE_POINTS, "", size_bytes))
+            else:
+                measurements.append(Measurement(Usage.VOLUME, path.name, size_bytes))
         if await asyncio.to_thread(has_pool, self._data_dir):
             measurements += await self._measure_pool()
         return measurements

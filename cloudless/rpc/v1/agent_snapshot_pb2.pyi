@@ -283,11 +283,8 @@ class ListPoolSnapshotsResponse(_message.Message):
 
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     IS_DOWNLOADING_FIELD_NUMBER: _builtins.int
-    POOL_ERROR_FIELD_NUMBER: _builtins.int
     is_downloading: _builtins.bool
     """The node is still downloading an image or folder that it needs to take over a volume."""
-    pool_error: _builtins.str
-    """Why the pool is unavailable. If this is set, `snapshots` lists only copies, and the pool's snapshots are unknown."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___PoolSnapshot]: ...
     def __init__(
@@ -295,11 +292,10 @@ class ListPoolSnapshotsResponse(_message.Message):
         *,
         snapshots: _abc.Iterable[Global___PoolSnapshot] | None = ...,
         is_downloading: _builtins.bool = ...,
-        pool_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_downloading", b"is_downloading", "pool_error", b"pool_error", "snapshots", b"snapshots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_downloading", b"is_downloading", "snapshots", b"snapshots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

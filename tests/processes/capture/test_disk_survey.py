@@ -13,6 +13,7 @@ from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.agent.state.disk_space import DiskMonitor
 from cloudless.agent.state.pool_layout import POOL, POOL_FILE, SNAPSHOTS, SUBVOLUMES
+from cloudless.agent.state.volumes import RESTORE_POINTS
 from cloudless.agent.tasks.container_files import ContainerFiles
 from cloudless.agent.usage_history import disk_survey
 from cloudless.agent.usage_history.disk_growth import GrowthMonitor
@@ -40,7 +41,7 @@ def disk(tmp_path):
         for name, size_mib in (sizes_mib | {"docker/containers/log": 2, "docker/overlay2/layer": 4}).items():
             write(tmp_path / name, size_mib)
         subprocess.run(["cp", "--reflink=always", tmp_path / SUBVOLUMES / "v/data", tmp_path / SNAPSHOTS], check=True)
-        (tmp_path / "volumes").mkdir()
+        write(tmp_path / RESTORE_POINTS / "v@s1/volume/data", 6)
         (tmp_path / "volumes/v").symlink_to(tmp_path / SUBVOLUMES / "v")
         yield tmp_path
 
@@ -54,6 +55,7 @@ async def test_each_byte_is_attributed_once_and_the_largest_item_is_found(disk):
         assert sizes_mib == {
             "volume": 8,
             "snapshots": 5,
+            "restore-points": 6,
             "pool-free-space": 243,
             "pushed-images": 3,
             "logs": 2,

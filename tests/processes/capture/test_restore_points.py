@@ -1,40 +1,46 @@
 """The agent copies volumes for restore points, with real files, worker processes and writing tasks."""
 
+import asyncio
 import os
 import sqlite3
-from contextlib import closing
+import subprocess
+from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.clock_and_ids import SystemClock
 from cloudless.adapters.host.tree_copy import find_difference
+from cloudless.adapters.volume_backups.kept_copies import database_search
 from cloudless.agent.api.snapshots import AgentSnapshots
 from cloudless.agent.backups.writers import VolumeWriters
 from cloudless.agent.standbys.copies import capture, markers
 from cloudless.agent.standbys.copies.store import CopyStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.store import SnapshotStore
+from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_folder
 from cloudless.agent.state.volumes import VolumeStore, volume_path
-from cloudless.core.model import HeldVolume, Volume
+from cloudless.core.model import HeldVolume, RestartCondition, RestartPolicy, Volume
 from cloudless.errors import BackupError, Conflict, InsufficientDiskSpace, NotFound, TemporaryError
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 from tests.processes.capture.node import running_node
 from tests.unit.adapters.volume_backups.tree_sync_fixtures import wait_for_clock_tick
+from tests.unit.agent.folder_sync_fixtures import CONTENTS, index_of, read
 from tests.waiting import DEADLINE_S, until
 
 CLAIM = "uploads"
 
 
 class Agent:
-    """The snapshot service of a node without a pool."""
+    """The snapshot service of a node."""
 
     def __init__(self, node, volumes=None):
         self.node, self.volumes = node, volumes or node.volumes
         self.copies = CopyStore(node.data_dir, self.volumes, 0)
         self.volumes.on_removed = self.copies.discard_all
-        pooled = PoolLoader(node.data_dir, 0, self.volumes, node.runner, None, SystemClock(), lambda: None).load()
+        self._pool_loader = PoolLoader(node.data_dir, 0, self.volumes, node.runner, None, SystemClock(), lambda: None)
+        pooled = self._pool_loader.load()
         stores = SnapshotStore(pooled.pool), self.copies, pooled, self.volumes
         dialer = SimpleNamespace(credentials=None)
         self.service = AgentSnapshots("n1", lambda: "a1", *stores, node.runner, dialer, "127.0.0.1")
@@ -51,6 +57,26 @@ class Agent:
         path.mkdir()
         (path / "file").write_text("old")
         return path
+
+    @asynccontextmanager
+    async def open_claim(self, volume_id, is_pooled):
+        """Yield the directory that tasks mount."""
+        self.volumes.pool = self._pool_loader
+        await self.volumes.open_volume(HeldVolume(id=volume_id, namespace="default", name=CLAIM), protected=is_pooled)
+        try:
+            data = volume_path(self.node.data_dir, volume_id).resolve() / "data"
+            data.mkdir(parents=True)
+            yield data
+        finally:
+            if is_pooled:
+                await asyncio.to_thread(subprocess.check_call, ["umount", "--lazy", self.node.data_dir / "pool"])
+                (self.node.data_dir / "pool.img").unlink()
+
+    async def capture(self, snapshot_id, volume_id):
+        snapshot = pb.PoolSnapshot(volume_id=volume_id, id=snapshot_id, undo=True)
+        await finish(
+            self.service.CaptureSnapshots(pb.CaptureSnapshotsRequest(agent_id="a1", snapshots=[snapshot]), None)
+        )
 
     async def copy(self, snapshot_id, *volume_ids, dry_run=False, **fields):
         wait_for_clock_tick()
@@ -71,8 +97,8 @@ class Agent:
         request = pb.DeletePoolSnapshotsRequest(agent_id="a1", snapshots=[snapshot])
         await finish(self.service.DeletePoolSnapshots(request, None))
 
-    async def clone(self, volume_id, snapshot_id, directory_id):
-        directory = objects_pb2.HeldVolume(id=directory_id, namespace="default", name="db.data.0")
+    async def clone(self, volume_id, snapshot_id, directory_id, name="db.data.0"):
+        directory = objects_pb2.HeldVolume(id=directory_id, namespace="default", name=name)
         request = pb.CloneSnapshotRequest(
             agent_id="a1", volume_id=volume_id, snapshot_id=snapshot_id, directory=directory
         )
@@ -94,6 +120,13 @@ async def finish(responses):
 async def agent(tmp_path):
     async with running_node(tmp_path / "agent") as node:
         yield Agent(node)
+
+
+def sync_release(data, files, since_ms):
+    """Do what the start of a task does."""
+    target = SyncState(repr(files), since_ms, index_of(files))
+    if read_sync_state(data).needs_sync(target.digest, since_ms):
+        sync_folder(data, target, lambda entry: [CONTENTS[entry.sha256]])
 
 
 async def create_uploads(agent):
@@ -131,6 +164,36 @@ async def test_a_copy_is_updated_survives_a_restart_and_becomes_a_volume(agent):
     assert [volume.id for volume in agent.volumes.volumes] == ["v1", "v2"]
     with pytest.raises(NotFound):
         await agent.clone("v1", "s2", "v3")
+
+
+@pytest.mark.parametrize("is_pooled", [False, pytest.param(True, marks=pytest.mark.root)])
+async def test_the_state_of_a_folder_sync_follows_the_data(agent, is_pooled):
+    """A pooled volume is restored from a Btrfs snapshot, and the other one from a copy."""
+    old, new = {"app.php": "1"}, {"app.php": "2", "added.php": "2"}
+    async with agent.open_claim("v1", is_pooled) as data:
+        sync_release(data, old, since_ms=10)
+        (data / "order").write_text("before")
+        await (agent.capture("s1", "v1") if is_pooled else agent.copy("s1", "v1"))
+        sync_release(data, new, since_ms=20)
+        (data / "order").write_text("migrated")
+
+        restored = await agent.clone("v1", "s1", "v2", CLAIM) / "data"
+        assert agent.volumes.is_pooled("v2") == is_pooled
+        sync_release(restored, old, since_ms=30)
+        assert read(restored) == old | {"order": "before"}
+        sync_release(restored, new, since_ms=40)
+        assert read(restored) == new | {"order": "before"}
+
+        sync_release(data, new, since_ms=50)  # The rollback is undone.
+        assert read(data) == new | {"order": "migrated"}
+
+
+@pytest.mark.root
+async def test_a_pooled_volume_can_be_copied(agent):
+    async with agent.open_claim("v1", is_pooled=True) as data:
+        (data / "order").write_text("before")
+        await agent.copy("s1", "v1")
+        assert read(await agent.clone("v1", "s1", "v2", CLAIM) / "data") == {"order": "before"}
 
 
 @pytest.mark.root
@@ -215,10 +278,12 @@ async def test_a_lack_of_space_keeps_the_base(agent, dry_run):
 
 async def test_a_marker_is_current_until_the_omitted_volume_changes(agent, monkeypatch):
     data = await create_uploads(agent)
+    sync_release(data, {"logo": "1"}, since_ms=10)
     assert (await agent.copy("s1", "v1", may_omit=True, dry_run=True))[0].is_omitted
     assert not agent.copies.root.exists()
     assert (await agent.copy("s1", "v1", may_omit=True))[0].is_omitted
     data.with_name("lock.0").touch()
+    sync_folder(data, SyncState("a version with the same files", 20, index_of({"logo": "1"})), lambda entry: [])
     assert [marker.is_current for marker in await agent.list("v1")] == [True]
 
     (data / "2027/01/film.mp4").unlink()
@@ -230,6 +295,34 @@ async def test_a_marker_is_current_until_the_omitted_volume_changes(agent, monke
 
     monkeypatch.setattr(markers, "read_clock_epoch", lambda: "another boot")
     assert [marker.is_current for marker in await agent.list("v1")] == [False]
+
+
+@pytest.mark.root
+async def test_the_start_of_a_task_does_not_change_an_omitted_volume(node):
+    agent, volume = Agent(node), Volume(name="v1", mount_path="/mnt", persistent=True, shared=True, claim=CLAIM)
+    await create_uploads(agent)
+    await node.start(volumes=(volume,))
+    await agent.copy("s1", "v1", may_omit=True)
+    await node.start(task_id="t2", volumes=(volume,))
+    assert [marker.is_current for marker in await agent.list("v1")] == [True]
+
+
+@pytest.mark.root
+async def test_a_database_that_a_task_has_open_is_found(node, monkeypatch):
+    monkeypatch.setattr(database_search, "SEARCH_S", 0)
+    await node.start("printf 'SQLite format 3\\0' >/mnt/state; exec 3<>/mnt/state; touch /mnt/ready; exec sleep 3600")
+    await until((node.data / "ready").exists)
+    assert database_search.may_contain_database(node.data)
+
+
+@pytest.mark.root
+async def test_a_crash_looping_writer_does_not_prevent_a_copy(node):
+    agent, restart = Agent(node), RestartPolicy(condition=RestartCondition.ALWAYS, backoff_s=0.01)
+    node.runner.assign(node.build("for n in $(seq 3000); do echo >>/mnt/log; done; exit 1", restart=restart))
+    await until((node.data / "log").exists)
+    for number in range(1, 6):
+        await agent.copy(f"s{number}", "data", base_id=f"s{number - 1}")
+    assert await agent.list_names() == ["data@s5"]
 
 
 async def test_a_large_volume_with_a_database_is_not_omitted(agent):
@@ -262,13 +355,12 @@ async def test_the_copies_of_a_removed_volume_are_deleted(agent):
     await until(lambda: agent.list_directories() == ["kept@s1"])
 
 
-async def test_copies_are_listed_and_deleted_while_the_pool_is_broken(agent):
+async def test_copies_are_made_and_deleted_while_the_pool_is_broken(agent):
     await agent.create("v1")
     await agent.copy("s1", "v1")
     (agent.node.data_dir / "pool.id").write_text("missing")
     agent = await agent.restart()
-    response = await agent.service.ListPoolSnapshots(pb.ListPoolSnapshotsRequest(agent_id="a1"), None)
-    assert (len(response.snapshots), bool(response.pool_error)) == (1, True)
-    for _ in range(2):
-        await agent.delete("v1", "s1")
+    await agent.copy("s2", "v1", base_id="s1")
+    for snapshot_id in ("s1", "s2"):
+        await agent.delete("v1", snapshot_id)
     assert agent.list_directories() == []

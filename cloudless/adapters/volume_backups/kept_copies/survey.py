@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cloudless.adapters.volume_backups.source_tree import TreeUsage, open_entry
+from cloudless.errors import BackupError
 
 QUICK_BYTES_MAX, QUICK_INODES_MAX = 500_000_000, 10_000
 """A small server copies either amount in about three seconds."""
@@ -25,8 +26,14 @@ def measure_until(top: Path, is_enough: Callable[[TreeUsage], bool]) -> TreeUsag
         if is_enough(usage):
             raise _LimitError
 
-    with suppress(_LimitError), open_entry(top) as entry:
-        usage.add(entry, check_limit)
+    try:
+        with suppress(_LimitError), open_entry(top) as entry:
+            usage.add(entry, check_limit)
+    except PermissionError as error:
+        raise BackupError(
+            f"cannot copy {top}, because the agent is not allowed to read all of its files",
+            hint="run the agent as root",
+        ) from error
     return usage
 
 

@@ -30,6 +30,8 @@ from cloudless.adapters.volume_backups.tree_sync import COPY_NAME
 
 INDEX = "index"
 ESTIMATE_S = 3.0
+UPDATE_PASS_S = 5.0
+"""An update does not try to shorten such a pass before the freeze, because the site may be down until it ends."""
 BACKGROUND_BYTES_MIN = 256 << 20
 """A smaller copy ends before it disturbs the tasks, and changing the priority would only delay it."""
 FLUSHED_INODES_MAX = 20_000
@@ -63,7 +65,9 @@ class KeptCopyWorker(CopyWorker):
         for path in self._trees:
             self._load_index(path)
         priority = background_priority if self._new_bytes >= BACKGROUND_BYTES_MIN else nullcontext
-        pass_s = run_live_passes(self._run_live_pass, priority)
+        pass_s = self._run_live_pass() if self._indexed and priority is nullcontext else math.inf
+        if pass_s > UPDATE_PASS_S:
+            pass_s = run_live_passes(self._run_live_pass, priority)
         if pass_s <= SHORT_PASS_S and not self._is_stable():
             self._run_live_pass()
         return {"pass_s": pass_s, "is_stable": self._is_stable()}

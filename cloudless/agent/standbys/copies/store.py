@@ -31,11 +31,11 @@ from cloudless.agent.standbys.pool.pooled_volumes import validate_directory
 from cloudless.agent.standbys.snapshots.files import build_name
 from cloudless.agent.standbys.snapshots.store import run_blocking
 from cloudless.agent.state.cancellation import run_to_completion
-from cloudless.agent.state.volumes import MODE, RESTORE_POINTS, VolumeStore, volume_path
+from cloudless.agent.state.volumes import MODE, PARTIAL_SUFFIX, RESTORE_POINTS, VolumeStore, volume_path
 from cloudless.core.model import HeldVolume
 from cloudless.errors import Conflict
 
-METADATA, PARTIAL_SUFFIX = "copy.json", ".partial"
+METADATA = "copy.json"
 PARTIAL_RETENTION_S = 600.0
 
 

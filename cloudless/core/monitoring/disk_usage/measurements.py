@@ -16,6 +16,7 @@ class Usage(StrEnum):
 
     VOLUME = "volume"
     SNAPSHOTS = "snapshots"
+    RESTORE_POINTS = "restore-points"
     POOL_SPACE = "pool-free-space"
     PUSHED = "pushed-images"
     STORED_BACKUPS = "stored-backups"

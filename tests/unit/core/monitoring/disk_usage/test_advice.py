@@ -74,6 +74,7 @@ def get_remedy(cluster, *measurement):
         (Usage.VOLUME, "earlier", 0, f"the largest item is an earlier copy of volume shop/{FOLDER} (./data) (5.0 GB)"),
         (Usage.CONTAINER, "shop/web", 200_000, "the container of shop/web has grown by 720.0 MB per hour to 5.0 GB"),
         (Usage.DOCKER_IMAGES, "/var/lib/docker", 0, "the largest item is Docker's image store (5.0 GB)"),
+        (Usage.RESTORE_POINTS, "", 0, "the largest item is the data of restore points (5.0 GB)"),
         ("a later kind", "", 0, "the largest item is the other data on the host (5.0 GB)"),
     ],
 )
