@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, Collection, Mapping
 from pathlib import Path
 
@@ -60,7 +61,8 @@ class ProgressSampler:
         tracker = ProgressTracker(task.attempt_started_s, self._clock.monotonic_s(), is_server=is_server)
         while True:
             await self._await_end_of_check()
-            sample = await asyncio.to_thread(self._take_sample, self._list_shared_volume_ids())
+            offset_s = self._clock.monotonic_s() - time.monotonic()
+            sample = await asyncio.to_thread(self._take_sample, self._list_shared_volume_ids(), offset_s)
             log = self._probes.get_check_log(task.id)
             progress = tracker.update(sample, [Check(*check) for check in log.ended], log.granted_until_s)
             yield progress
@@ -83,18 +85,21 @@ class ProgressSampler:
             if volume.name in desired.volume_ids and not volume.read_only
         }
 
-    def _take_sample(self, shared_ids: Collection[str]) -> Sample:
+    def _take_sample(self, shared_ids: Collection[str], offset_s: float) -> Sample:
+        """Runs in a thread, where `offset_s` converts the system's monotonic time to that of the agent's clock."""
+
+        def read_clock() -> float:
+            return time.monotonic() + offset_s
+
         task, spec = self._task, self._task.desired.spec
         writes = {}
         for volume_id, scan in self._scans.items():
-            found = scan.list_writes(self._clock.monotonic_s())
+            found = scan.list_writes(read_clock())
             writes.update({write.path: write for write in found if volume_id not in shared_ids})
         if not is_visible(task):
-            return Sample(self._clock.monotonic_s(), list(writes.values()))
+            return Sample(read_clock(), list(writes.values()))
         self._mounts = self._mounts or MountWatch(task.pid, self._mount_paths)
-        writes.update({write.path: write for write in self._mounts.list_writes(self._clock.monotonic_s())})
+        writes.update({write.path: write for write in self._mounts.list_writes(read_clock())})
         has_own_network = spec.executor is ExecutorKind.DOCKER and not spec.container.host_network
-        connections, is_listening = observe_sockets(
-            task.pid, self._ports, self._clock.monotonic_s, has_own_network=has_own_network
-        )
-        return Sample(self._clock.monotonic_s(), list(writes.values()), connections, is_listening)
+        connections, is_listening = observe_sockets(task.pid, self._ports, read_clock, has_own_network=has_own_network)
+        return Sample(read_clock(), list(writes.values()), connections, is_listening)

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
+
+from cloudless.cli.options.confirmation import is_interactive
+from cloudless.client.operations.timeouts import DefaultTimeout
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -20,5 +25,17 @@ def wait_options(default_timeout_s: float) -> Callable[[_Command], _Command]:
 
 def wait_timeout_option(default_s: float) -> Callable[[_Command], _Command]:
     return click.option(
-        "--wait-timeout", default=default_s, show_default=True, metavar="SECONDS", help="Maximum time to wait."
+        "--wait-timeout",
+        default=default_s,
+        show_default=True,
+        metavar="SECONDS",
+        help="Maximum time to wait.",
+        callback=_read_wait_timeout,
     )
+
+
+def _read_wait_timeout(ctx: click.Context, parameter: click.Parameter, timeout_s: float) -> float:
+    """Let the default timeout outlast a migration. Without a terminal, nobody could interrupt an unlimited wait."""
+    if ctx.get_parameter_source(parameter.name or "") is not ParameterSource.DEFAULT:
+        return timeout_s
+    return DefaultTimeout(timeout_s, math.inf) if is_interactive() else DefaultTimeout(timeout_s)

@@ -26,6 +26,7 @@ from cloudless.client.api.tasks import to_task
 from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.identity.namespace_source import NamespaceSource
+from cloudless.client.operations.timeouts import UP_TIMEOUT_S
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import FieldViolation, InvalidSpec
 
@@ -60,7 +61,7 @@ class Compose(SessionBound):
         assume_yes: bool = False,
         update_secrets: bool | None = None,
         accept: Sequence[str] = (),
-        timeout: float = 600.0,
+        timeout: float = UP_TIMEOUT_S,
     ) -> tuple[ComposeChange, ...]:
         """Build, upload and deploy a project, and wait until its services are running, like `cloudless compose up -d`.
 
@@ -87,6 +88,8 @@ class Compose(SessionBound):
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
             accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
+            timeout: The seconds to wait. If you omit it, the wait continues for up to an hour while a migration is
+                making progress.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.

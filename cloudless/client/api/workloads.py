@@ -16,6 +16,7 @@ from cloudless.client.api.timestamps import to_datetime
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.operations.polling import wait_deleted
+from cloudless.client.operations.timeouts import ROLLOUT_TIMEOUT_S, shorten_timeout
 from cloudless.client.operations.workloads import lifecycle, queries, rollouts
 from cloudless.client.operations.workloads.apply import apply_workloads
 from cloudless.client.transport.sync_client import Client
@@ -80,8 +81,10 @@ class Rollout(SessionBound):
         """The effect on each workload."""
         return tuple(map(_to_change, self._results))
 
-    def wait(self, timeout: float = 300.0) -> tuple[Workload, ...]:
+    def wait(self, timeout: float = ROLLOUT_TIMEOUT_S) -> tuple[Workload, ...]:
         """Wait until all tasks use the new template and are ready, and return the workloads.
+
+        If you omit `timeout`, the wait continues for up to an hour while a migration is making progress.
 
         Raises:
             RolloutFailed: The new tasks are crashing, or the change was rolled back or superseded.
@@ -108,7 +111,7 @@ class Rollout(SessionBound):
         with self._session.operation() as client:
             started_s = time.monotonic()
             for result in self._results:
-                wait(client, result, max(0.0, timeout_s - round(time.monotonic() - started_s, 1)))
+                wait(client, result, shorten_timeout(timeout_s, round(time.monotonic() - started_s, 1)))
             return tuple(_get_workload(client, result.namespace, result.name) for result in self._results)
 
 

@@ -7,8 +7,10 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, TypeVar
 
+from cloudless.client.operations.timeouts import OngoingWork, get_limit_s
 from cloudless.client.operations.wait_reporter import FailureReason, WaitReporter, format_reasons
 from cloudless.client.transport import cancellation
+from cloudless.core.text.durations import format_duration
 from cloudless.errors import CommitUncertain, NotFound, Unavailable, WaitTimeout
 
 if TYPE_CHECKING:
@@ -36,12 +38,14 @@ def wait_for(
 
     `poll` returns (done, value, pending reason). The reason can be a mapping with one reason for each subject, such as
     a service. `WaitReporter` reports them. An unavailable cluster or a write with an unknown outcome counts as a
-    pending reason. Raises WaitTimeout with the goal and the last reason.
+    pending reason. Raises WaitTimeout with the goal and the last reason. A `DefaultTimeout` restarts while a reason is
+    `OngoingWork`.
 
     If `poll` is a long poll, `get_blocked_s` returns how long its last call waited for a change. That time counts
     toward the poll interval, which then only limits the request rate while changes are frequent.
     """
     started_s = time.monotonic()
+    expires_s: float = timeout_s
     with closing(WaitReporter()) as reporter:
         while True:
             try:
@@ -55,7 +59,14 @@ def wait_for(
                 return value
             waited_s = time.monotonic() - started_s
             reasons = {"": missing} if isinstance(missing, str) else missing
-            if waited_s >= timeout_s:
+            if work := next((reason for reason in reasons.values() if isinstance(reason, OngoingWork)), ""):
+                expires_s = min(waited_s + timeout_s, get_limit_s(timeout_s))
+            if work and waited_s >= expires_s:
+                raise WaitTimeout(
+                    f"stopped waiting after {format_duration(round(expires_s))}, but the work continues: {work}",
+                    hint="run `cloudless status` to check on it, or increase --wait-timeout",
+                )
+            if waited_s >= expires_s:
                 state, _, subject = goal.partition(": ")  # for example, "deleted: default/web" or "running"
                 condition = f"{subject} to be {state}" if subject else f"the state '{state}'"
                 raise WaitTimeout(

@@ -121,6 +121,9 @@ def up(detach: bool, dry_run: bool, **params: Any) -> None:
     Services that have changed are updated. The command waits until the services are running. Exits with 10 if a service
     fails or keeps crashing, and with 3 if services are still starting after --wait-timeout or cannot start until you
     act. Ctrl-C leaves the services running.
+
+    Unless you set --wait-timeout, the command waits for as long as a migration makes progress, or for an hour if it has
+    no terminal.
     """
     if dry_run:
         return dry_run_up(params)

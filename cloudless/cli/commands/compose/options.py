@@ -16,6 +16,7 @@ from cloudless.cli.options.compose_project import build_project_options, get_sel
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command
 from cloudless.cli.options.help import ExpertOption
+from cloudless.cli.options.waiting import wait_timeout_option
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.core.compose.safeguards.risk import RiskKind
 from cloudless.errors import Denied
@@ -122,13 +123,7 @@ def services_argument(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def wait_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    return click.option(
-        "--wait-timeout",
-        default=DEFAULT_WAIT_TIMEOUT_S,
-        show_default=True,
-        metavar="SECONDS",
-        help="Maximum time to wait.",
-    )(command)
+    return wait_timeout_option(DEFAULT_WAIT_TIMEOUT_S)(command)
 
 
 class _SecondsRange(click.IntRange):

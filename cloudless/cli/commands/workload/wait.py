@@ -6,6 +6,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import WORKLOAD
+from cloudless.cli.options.waiting import wait_timeout_option
 
 _WAIT_TIMEOUT_S = 120.0
 
@@ -21,9 +22,7 @@ _WAIT_TIMEOUT_S = 120.0
     help="Condition to wait for. rolled-out: all replicas use the latest template and are ready. completed: "
     "every task of a job has succeeded. gone: the workload is deleted.",
 )
-@click.option(
-    "--wait-timeout", default=_WAIT_TIMEOUT_S, show_default=True, metavar="SECONDS", help="Maximum time to wait."
-)
+@wait_timeout_option(_WAIT_TIMEOUT_S)
 def wait(name: str, goal: str, wait_timeout: float) -> None:
     """Wait until workload NAME is rolled out, completed or deleted.
 

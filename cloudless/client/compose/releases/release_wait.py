@@ -21,7 +21,9 @@ from cloudless.client.compose.releases.restore_points import (
 from cloudless.client.compose.service_startup import run_services
 from cloudless.client.operations.polling import wait_for, wait_for_network
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.timeouts import OngoingWork, shorten_timeout
 from cloudless.client.operations.wait_reporter import FailureReason
+from cloudless.client.operations.workloads.rollouts import get_rollout
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
@@ -29,7 +31,7 @@ from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.project_workloads import has_pending_start, is_stopped
 from cloudless.core.compose.plan.steps import StartupPlan
-from cloudless.errors import CloudlessError, NotFound, RolloutFailed, WaitTimeout
+from cloudless.errors import CloudlessError, NotFound, RolloutFailed, Unavailable, WaitTimeout
 from cloudless.rpc.v1 import objects_pb2 as pb
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, ListReleasesResponse
 
@@ -47,7 +49,7 @@ class ReleaseWait:
         self._namespace = namespace
         self._number = number
         self._timeout_s = timeout_s
-        self._deadline_s = time.monotonic() + timeout_s
+        self._started_s = time.monotonic()
         self._release = self._newest = pb.ReleaseSummary()
         self._history = ListReleasesResponse()
         self._selection = ""
@@ -91,6 +93,9 @@ class ReleaseWait:
             wait_for(self._poll_decision, self._remaining_s, "running")
         except WaitTimeout as error:
             self.require_point()
+            if self._describe_ongoing_work():
+                error.hint = self._build_work_hint()
+                raise
             error.hint = self._build_timeout_hint(error)
             if self._release.status == pb.RELEASE_STATUS_FAILED:
                 raise self._build_error(error.hint) from error
@@ -105,7 +110,7 @@ class ReleaseWait:
 
     @property
     def _remaining_s(self) -> float:
-        return max(0.0, self._deadline_s - time.monotonic())
+        return shorten_timeout(self._timeout_s, time.monotonic() - self._started_s)
 
     @property
     def _is_restoring_data(self) -> bool:
@@ -139,11 +144,26 @@ class ReleaseWait:
         is_decided = rollback.state not in _UNDECIDED or self._newest.number != self._number
         reason = "; ".join(filter(None, (self._release.reason, *rollback.notes)))
         if self._is_restoring_data:
-            return is_decided, None, FailureReason(describe_progress(self._history.data_rollback))
+            return is_decided, None, OngoingWork(describe_progress(self._history.data_rollback))
+        if not is_decided and (work := self._describe_ongoing_work()):
+            return False, None, OngoingWork("; ".join(filter(None, (to_compose_terms(self._release.reason), work))))
         if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
             reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
             return is_decided, None, FailureReason(to_compose_terms(reason))
         return is_decided, None, to_compose_terms(reason) or f"release {self._number} is being monitored"
+
+    def _describe_ongoing_work(self) -> str:
+        """The rollout of any service reports the migrations of the whole project."""
+        names = () if self._is_restoring_data else self._release.auto_rollback.workloads
+        with suppress(NotFound, Unavailable):
+            return get_rollout(self._client, self._namespace, names[0]).ongoing_work if names else ""
+        return ""
+
+    def _build_work_hint(self) -> str:
+        hint = f"run `cloudless compose history {self._selection}` to see the result"
+        if not self._release.auto_rollback.target_number:
+            return hint
+        return f"{hint}; `cloudless compose rollback {self._selection}` ends the work, but can leave the data half migrated"
 
     def _build_timeout_hint(self, error: WaitTimeout) -> str:
         history = f"run `cloudless compose history {self._selection}` to see the result"

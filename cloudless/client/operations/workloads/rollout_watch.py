@@ -6,6 +6,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
+from cloudless.client.operations.timeouts import get_limit_s
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT
 from cloudless.client.transport.sync_client import Client
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetRolloutResponse
@@ -22,7 +23,7 @@ class RolloutWatch:
         self.client = client
         self.namespace = namespace
         self.blocked_s = 0.0
-        self._deadline_s = time.monotonic() + timeout_s
+        self._deadline_s = time.monotonic() + get_limit_s(timeout_s)
         self._names: Sequence[str] = ()
         self._revisions: dict[str, int] = {}
         self._expires_at_s: dict[str, float] = {}

@@ -8,6 +8,7 @@ from typing import Literal
 
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.timeouts import OngoingWork
 from cloudless.client.operations.workloads.dry_run_warnings import warn_about_workload
 from cloudless.client.operations.workloads.queries import explain_workload
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
@@ -149,6 +150,8 @@ def wait_rolled_out(
         done, missing = check_rollout(response, goal)
         if response.outcome.reason in until and _has_enough_tasks(response):
             return True, missing, ""
+        if response.ongoing_work and not done:
+            return False, "", OngoingWork(f"{goal.qualified_name}: {response.ongoing_work}")
         missing = missing if done else causes.check(response, missing)
         return done, format_task_counts(response.workload.summary), f"{goal.qualified_name}: {missing}"
 
@@ -158,7 +161,7 @@ def wait_rolled_out(
         if isinstance(error, WaitTimeout) and is_only_stopping(response):
             warn_about_stopping(response)
             return format_task_counts(response.workload.summary)
-        if isinstance(error, WaitTimeout) and error.needs_user:
+        if isinstance(error, WaitTimeout) and (error.needs_user or response.ongoing_work):
             raise
         if response.blocked_by:
             report_last_output(client, namespace, response.blocked_by)

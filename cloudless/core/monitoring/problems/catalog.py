@@ -263,6 +263,8 @@ _ROUTES = (
     ProblemKind("certificate-failing", WARNING, "A certificate cannot be renewed, but has not expired yet."),
 )
 _RELEASES = (
+    ProblemKind("migration-running", WARNING,
+        "A new task or a pre-deploy step is still migrating data at its deadline. The cluster lets it finish."),
     ProblemKind("release-failed", ERROR,
         "A release of a Compose project has failed. If it was rolled back, this is a warning until the next "
         "deployment."),

@@ -25,6 +25,7 @@ from cloudless.core.monitoring.problems.credential_problems import find_expiring
 from cloudless.core.monitoring.problems.disk_problems import name_disk_consumers
 from cloudless.core.monitoring.problems.host_failures import link_disk_failures, link_failing_routes
 from cloudless.core.monitoring.problems.image_problems import find_mixed_versions
+from cloudless.core.monitoring.problems.migration_problems import find_migration_problems
 from cloudless.core.monitoring.problems.node_contents import ContentsIndex, NodeContents
 from cloudless.core.monitoring.problems.node_problems import blocks_tasks, find_node_problems
 from cloudless.core.monitoring.problems.notification_problems import find_notification_problems
@@ -179,6 +180,7 @@ def list_problems(
         *guard.run(find_stuck_moves, view, now_ms, may_see),
         *guard.run(find_artifact_problems, view, now_ms, may_see),
         *guard.run(find_recovery_problems, view, now_ms, restricted=restricted),
+        *guard.run(find_migration_problems, view, now_ms, may_see),
         *guard.run(find_release_problems, view, may_see),
         *(problem for problem in workloads.problems if may_see(problem.subject.partition("/")[0])),
         *(() if restricted else guard.run(find_notification_problems, view)),

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION, PENDING_START_ANNOTATION
 from cloudless.core.model import StartCondition, TaskState, WorkloadRecord
+from cloudless.core.orchestration.migrations import describe_migration, get_progress
 from cloudless.core.orchestration.start_order.conditions import UnmetDependency, find_failed_dependency
 from cloudless.core.orchestration.unhealthy_replicas import STARTUP_GRACE_MS
 from cloudless.core.reason_codes import ReasonCode
@@ -145,6 +146,8 @@ def _describe_state(task: Task | None) -> tuple[str, str]:
         return FailureReason.NOT_READY, ""
     if is_paused(task):
         return FailureReason.PAUSED, f"the container is paused on node {task.desired.node_id}"
+    if get_progress(task).is_working:
+        return FailureReason.NOT_READY, describe_migration(task)
     if observed.state is TaskState.RUNNING and observed.message:
         return FailureReason.HEALTH_CHECK, observed.readiness_failure or observed.message
     history = observed.crash_history
