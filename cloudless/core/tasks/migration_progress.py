@@ -74,7 +74,11 @@ class Write(NamedTuple):
 
 
 class TcpCounters(NamedTuple):
-    """The totals of a connection, and the times of its latest events. Only segments with data are counted."""
+    """The totals of a connection, and the times of its latest events. Only segments with data are counted.
+
+    `has_replied` is the kernel's interactive mode, which starts when the task answers data at once, and ends when it
+    does not.
+    """
 
     sent_segments: int
     received_segments: int
@@ -82,6 +86,7 @@ class TcpCounters(NamedTuple):
     sent_at_s: float
     received_at_s: float
     acknowledged_at_s: float
+    has_replied: bool
 
 
 class Connection(NamedTuple):
@@ -185,19 +190,22 @@ class ConnectionTracker:
 
 
 def _is_pending(counters: TcpCounters, before: _ConnectionState | None) -> bool:
-    """Return whether the last message on a connection is a request."""
-    if before is not None and before.counters is not None:
-        requests = counters.sent_segments - before.counters.sent_segments
-        responses = counters.received_segments - before.counters.received_segments
-        if not requests:
-            return before.is_pending and not responses
-        has_surplus = before.is_pending + requests > responses
-    else:
-        has_surplus = False
+    """Return whether the last message on a connection is a request.
+
+    A request often follows the previous response within one tick of the kernel's clock, and so does a quick response.
+    """
     if counters.sent_at_s != counters.received_at_s:
         return counters.sent_at_s > counters.received_at_s
-    # Both events were in the same kernel tick. A server that does not respond soon acknowledges the request separately.
-    return has_surplus or DELAYED_ACK_S[0] <= counters.acknowledged_at_s - counters.sent_at_s <= DELAYED_ACK_S[1]
+    if DELAYED_ACK_S[0] <= counters.acknowledged_at_s - counters.sent_at_s <= DELAYED_ACK_S[1]:
+        return True  # The server had no response with which to acknowledge the request.
+    if not counters.has_replied:
+        return False
+    # A response of several segments leaves `has_replied` set.
+    if before is None or before.counters is None:
+        return counters.received_segments <= counters.sent_segments
+    requests = counters.sent_segments - before.counters.sent_segments
+    responses = counters.received_segments - before.counters.received_segments
+    return responses <= requests if requests or responses else before.is_pending
 
 
 def _has_traffic(counters: TcpCounters, before: TcpCounters) -> bool:

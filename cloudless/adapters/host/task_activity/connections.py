@@ -91,5 +91,9 @@ def _read_counters(pid: int, descriptor: int, now_s: float) -> TcpCounters | Non
     with connection, suppress(OSError, struct.error):
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         *ages_ms, received_segments, sent_segments, sent_bytes = _TCP_INFO.unpack(info)
-        return TcpCounters(sent_segments, received_segments, sent_bytes, *(now_s - age / 1000 for age in ages_ms))
+        sent_s, received_s, acknowledged_s = (now_s - age_ms / 1000 for age_ms in ages_ms)
+        has_replied = not connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK)
+        return TcpCounters(
+            sent_segments, received_segments, sent_bytes, sent_s, received_s, acknowledged_s, has_replied
+        )
     return None

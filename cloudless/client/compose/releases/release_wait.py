@@ -163,7 +163,8 @@ class ReleaseWait:
         hint = f"run `cloudless compose history {self._selection}` to see the result"
         if not self._release.auto_rollback.target_number:
             return hint
-        return f"{hint}; `cloudless compose rollback {self._selection}` ends the work, but can leave the data half migrated"
+        command = f"`cloudless compose rollback {self._selection}`"
+        return f"{hint}; {command} ends the work, but can leave the data half migrated"
 
     def _build_timeout_hint(self, error: WaitTimeout) -> str:
         history = f"run `cloudless compose history {self._selection}` to see the result"
