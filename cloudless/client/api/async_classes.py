@@ -31,6 +31,7 @@ from cloudless.client.api.secrets import Secret, Secrets
 from cloudless.client.api.tasks import ExecResult, Task, Tasks
 from cloudless.client.api.volumes import UndoSnapshot, Volume, Volumes
 from cloudless.client.api.workloads import Rollout, Workload, WorkloadChange, Workloads
+from cloudless.client.operations.timeouts import ROLLOUT_TIMEOUT_S, UP_TIMEOUT_S
 from cloudless.core.monitoring.loss_report import LossReport
 
 
@@ -203,7 +204,7 @@ class AsyncCompose:
         assume_yes: bool = False,
         update_secrets: bool | None = None,
         accept: Sequence[str] = (),
-        timeout: float = 600.0,
+        timeout: float = UP_TIMEOUT_S,
     ) -> tuple[ComposeChange, ...]:
         """Build, upload and deploy a project, and wait until its services are running, like `cloudless compose up -d`.
 
@@ -230,6 +231,8 @@ class AsyncCompose:
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
             accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
+            timeout: The seconds to wait. If you omit it, the wait continues for up to an hour while a migration is
+                making progress.
 
         Raises:
             InvalidSpec: A Compose file is invalid, or contains a setting that cloudless does not support.
@@ -942,8 +945,10 @@ class AsyncRollout:
         """The effect on each workload."""
         return self._blocking.changes
 
-    async def wait(self, timeout: float = 300.0) -> tuple[Workload, ...]:
+    async def wait(self, timeout: float = ROLLOUT_TIMEOUT_S) -> tuple[Workload, ...]:
         """Wait until all tasks use the new template and are ready, and return the workloads.
+
+        If you omit `timeout`, the wait continues for up to an hour while a migration is making progress.
 
         Raises:
             RolloutFailed: The new tasks are crashing, or the change was rolled back or superseded.

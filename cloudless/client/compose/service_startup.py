@@ -16,6 +16,7 @@ from cloudless.client.compose.observation import to_observed_project, to_observe
 from cloudless.client.compose.service_lifecycle import restart_workload, start_workload
 from cloudless.client.operations.polling import POLL_INTERVAL_S_MIN, wait_for
 from cloudless.client.operations.tasks.failed_task_logs import report_last_output
+from cloudless.client.operations.timeouts import OngoingWork
 from cloudless.client.operations.wait_reporter import FailureReason
 from cloudless.client.operations.workloads.crash_watch import CRASHES_MIN, GRACE_PERIOD_S, CrashWatch
 from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
@@ -117,6 +118,8 @@ def run_services(
             if tracker.failed:
                 raise _build_error(tracker, tracker.failed, error.message) from error
             raise
+        if tracker.has_ongoing_work() and not tracker.failed:
+            raise
         tracker.accept_stopping()
         if pending := tracker.list_pending():
             for name in pending:
@@ -170,6 +173,9 @@ class _StartupTracker:
     def list_pending(self) -> list[str]:
         return [name for name in self.service_of if name not in self._done and name not in self.failed]
 
+    def has_ongoing_work(self) -> bool:
+        return any(self._responses[name].ongoing_work for name in self.list_pending() if name in self._responses)
+
     def poll(self) -> tuple[bool, None, Mapping[str, str]]:
         self._start_round()
         missing = {name: self._advance(name) for name in self.list_pending()}
@@ -181,6 +187,8 @@ class _StartupTracker:
         return not pending, None, {self.service_of[name]: self._to_reason(name, missing[name]) for name in pending}
 
     def _to_reason(self, name: str, missing: str) -> str:
+        if (work := self._responses[name].ongoing_work) and name not in self._waiting:
+            return OngoingWork(work)
         reason = to_compose_terms(missing)
         return FailureReason(reason) if name in self.crashing else reason
 

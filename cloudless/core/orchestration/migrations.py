@@ -56,7 +56,11 @@ def _list_related(view: View, record: WorkloadRecord) -> Iterator[WorkloadRecord
 
 def describe_migration(task: Task) -> str:
     desired = task.desired
-    subject = f"pre-deploy step {desired.step} of {desired.workload}" if desired.step else desired.workload
+    subject = (
+        f"pre-deploy step {desired.step} of {desired.workload}"
+        if desired.step
+        else f"the new task of {desired.workload}"
+    )
     activity = "writing to its volume" if get_progress(task) is TaskProgress.VOLUME else "working in a database"
     return f"{subject} is {activity} and may be migrating data"
 

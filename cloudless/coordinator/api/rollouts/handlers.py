@@ -30,6 +30,7 @@ from cloudless.core.manifest import diff_fields
 from cloudless.core.model import WorkloadRecord, WorkloadSpec
 from cloudless.core.orchestration import SpecChange, count_planned, explain_workload, find_revision, find_rollout
 from cloudless.core.orchestration.current_wait import CurrentWait
+from cloudless.core.orchestration.migrations import describe_ongoing_work
 from cloudless.core.orchestration.revisions import renew_template
 from cloudless.core.orchestration.rollout_operations import pause, promote, restart, resume, undo
 from cloudless.core.orchestration.start_first.home_page_check import find_page_error
@@ -214,6 +215,7 @@ def plan_image_update(
 def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRolloutResponse:
     record = workload.record
     explanation = explain_workload(view, record.namespace, record.name, now_ms)
+    ongoing_work = describe_ongoing_work(view, record)
     response = pb.GetRolloutResponse(
         workload=to_workload(view, workload),
         waiting=explanation.lines[1:],
@@ -221,14 +223,15 @@ def _describe_rollout(view: View, workload: Workload, now_ms: int) -> pb.GetRoll
         reason_codes=explanation.reason_codes,
         available=explanation.available,
         surplus=explanation.surplus,
-        crashing=explanation.crashing,
-        crashes=explanation.crashes,
+        crashing="" if ongoing_work else explanation.crashing,
+        crashes=0 if ongoing_work else explanation.crashes,
         last_crash=explanation.last_crash,
         rollback_in_s=explanation.rollback_in_s,
         blocked_by=explanation.blocked_by,
         second_server=explanation.second_server,
         prefetch_error=explanation.prefetch_error or None,
-        readiness_failure=_find_readiness_failure(view, record),
+        readiness_failure=None if ongoing_work else _find_readiness_failure(view, record),
+        ongoing_work=ongoing_work or None,
         wait=_to_wait_message(explanation.wait),
         start_failed=explanation.start_failed or None,
     )
@@ -252,9 +255,8 @@ def _to_wait_message(current: CurrentWait) -> pb.RolloutWait | None:
 def _find_readiness_failure(view: View, record: WorkloadRecord) -> str | None:
     tasks = tasks_of(view, record.namespace, record.name) if record.spec.rollout.rollback_release else ()
     new = (task.observed for task in tasks if task.active and task.desired.task_generation == record.task_generation)
-    return next(
-        (escape_controls(report.readiness_failure) for report in new if report and report.readiness_failure), None
-    )
+    failing = (report for report in new if report and report.readiness_failure and not report.progress.may_be_working)
+    return next((escape_controls(report.readiness_failure) for report in failing), None)
 
 
 def _explain_release_rollback(view: View, record: WorkloadRecord, outcome: pb.RolloutOutcome) -> None:
