@@ -428,8 +428,8 @@ ROLLOUT = (
         "rollout.requireSnapshot",
         "rollout.require_snapshot",
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
-        "Does not start a new version if the [undo snapshot](standbys.md#if-a-snapshot-fails) of a "
-        "protected volume has failed.",
-        default_label="true for migrations with `rollbackRelease`, otherwise false",
+        "Does not start a new version if its [restore point](restore-points.md#if-a-restore-point-fails), or the "
+        "undo snapshot of a protected volume, has failed.",
+        default_label="true for migrations and new registry images with `rollbackRelease`, otherwise false",
     ),
 )
