@@ -10,6 +10,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.release_transactions import build_rollback
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core.compose.releases.auto_rollback.planner import enter_state, plan_auto_rollback
+from cloudless.core.compose.releases.restore_points.selection import record_start
 from cloudless.core.compose.releases.startup import plan_pending_start
 from cloudless.core.compose.releases.status import evaluate_release, plan_status_update
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
@@ -18,6 +19,7 @@ from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Record
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.state import Applied, Workload
 from cloudless.core.state.releases import list_projects
+from cloudless.core.state.restore_points import find_active_rollback
 from cloudless.errors import UserError
 from cloudless.ports import Clock, IdGenerator
 
@@ -80,11 +82,17 @@ class ComposeProjectController:
 
     def _plan_release(self, project: ComposeProjectRecord, now_ms: int) -> Change | None:
         view, namespace, newest = self._replica.machine, project.namespace, project.releases[-1]
+        if find_active_rollback(project):
+            return None
         if not newest.is_monitored:
-            return plan_status_update(view, project, evaluate_release(view, namespace, newest, now_ms))
+            evaluated = evaluate_release(view, namespace, newest, now_ms)
+            has_failed = evaluated.status is ReleaseStatus.FAILED
+            return plan_status_update(
+                view, project, record_start(view, namespace, evaluated) if has_failed else evaluated
+            )
         decision = plan_auto_rollback(view, project, now_ms, self._ids.new)
         if decision.plan is None:
-            return plan_status_update(view, project, decision.summary)
+            return decision.data_rollback or plan_status_update(view, project, decision.summary)
         try:
             change = build_rollback(None, view, namespace, decision.plan, lambda other: other == namespace)
         except UserError as error:

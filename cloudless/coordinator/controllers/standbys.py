@@ -1,4 +1,4 @@
-"""Start the reconciler of protected volumes once the cluster has such a volume or its snapshots."""
+"""Start the reconciler of protected volumes once the cluster has such a volume, a snapshot or a restore point."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cloudless.coordinator.state.group_commit import Committer
 from cloudless.core.keys import Kind
 from cloudless.core.model import VolumeRecord, VolumeStandby
 from cloudless.core.state import Applied
+from cloudless.core.state.releases import list_projects
 from cloudless.ports import Clock
 
 
@@ -37,7 +38,7 @@ class StandbyController:
         is_used = asyncio.Event()
 
         def on_applied(applied: Applied) -> None:
-            if Kind.VOLUME in applied.kinds and self._has_volumes():
+            if applied.kinds & {Kind.VOLUME, Kind.PROJECT} and self._has_volumes():
                 is_used.set()
 
         machine = self._replica.machine
@@ -53,4 +54,6 @@ class StandbyController:
 
     def _has_volumes(self) -> bool:
         entries = self._replica.machine.entries_of(VolumeRecord).values()
-        return any(entry.record.protection or entry.record.switch for entry in entries)
+        releases = (release for project in list_projects(self._replica.machine) for release in project.releases)
+        has_points = any(release.restore_point for release in releases)
+        return has_points or any(entry.record.protection or entry.record.switch for entry in entries)

@@ -36,6 +36,7 @@ from cloudless.core import keys
 from cloudless.core.backoff import compute_backoff
 from cloudless.core.keys import Kind
 from cloudless.core.model import (
+    ComposeProjectRecord,
     NodeInfo,
     Reachability,
     RolloutRecord,
@@ -433,6 +434,8 @@ class WorkloadScheduler:
                 case Kind.RUNS if isinstance(transition.after, RunHistory):
                     self._dirty[transition.after.namespace, transition.after.workload] = None
                     events.add(ClusterEvent.WORKLOAD_CHANGED)
+                case Kind.PROJECT:
+                    self._mark_project(transition.before, transition.after)
                 case Kind.REGISTRY_LOGIN:
                     self._mark_images(transition.key)
                 case Kind.VOLUME:
@@ -483,6 +486,15 @@ class WorkloadScheduler:
         """Queue the other workloads of a placement group, because the group may now run on another node."""
         for member in list_group_members(self._replica.machine, record):
             self._dirty[member.namespace, member.name] = None
+
+    def _mark_project(self, *records: object) -> None:
+        """Queue the workloads of a project whose restore point or rollback with data may have held them."""
+        for project in records:
+            if isinstance(project, ComposeProjectRecord) and (
+                project.data_rollback or project.releases[-1].restore_point
+            ):
+                refs = (ref for ref in self._replica.machine.workloads if ref[0] == project.namespace)
+                self._dirty.update(dict.fromkeys(refs))
 
     def _mark_images(self, login: str) -> None:
         """Queue workloads for reconciliation after the credentials for their image registry have changed.

@@ -1,10 +1,11 @@
-"""The leader's loop for protected volumes. Calls to agents run as jobs, so a slow node never delays a failover."""
+"""The leader's loop for protected volumes and restore points. Calls to agents are jobs, so none delays a failover."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from cloudless.coordinator.standbys.context import StandbyContext
+from cloudless.coordinator.standbys.data_rollback_runner import DataRollbackRunner
 from cloudless.coordinator.standbys.evacuation_runner import EvacuationRunner
 from cloudless.coordinator.standbys.group_supervisor import GroupSupervisor
 from cloudless.coordinator.standbys.lag_tracker import LagTracker
@@ -25,7 +26,7 @@ from cloudless.core.state import Applied
 
 POLL_PERIOD_S = 2.0
 _GROUP_KINDS = frozenset({Kind.VOLUME, Kind.WORKLOAD})
-_RELEVANT_KINDS = _GROUP_KINDS | {Kind.VOLUME_STANDBY, Kind.NODE_STATUS, Kind.NODE_INFO, Kind.NODE_SPEC}
+_RELEVANT_KINDS = _GROUP_KINDS | {Kind.PROJECT, Kind.VOLUME_STANDBY, Kind.NODE_STATUS, Kind.NODE_INFO, Kind.NODE_SPEC}
 _TASK_KINDS = frozenset({Kind.TASK_DESIRED, Kind.TASK_OBSERVED})
 
 
@@ -38,6 +39,7 @@ class StandbyReconciler:
         self._moves = MoveRunner(context)
         self._evacuations = EvacuationRunner(context)
         self._undo = UndoSnapshotter(context)
+        self._data_rollbacks = DataRollbackRunner(context)
         self._sweeper = PoolSweeper(context)
         self._supervisors: dict[tuple[str, ...], GroupSupervisor] = {}
         self._groups: Sequence[VolumeGroup] | None = None
@@ -51,6 +53,8 @@ class StandbyReconciler:
         if applied.kinds & _GROUP_KINDS:
             self._groups = None
         if self._switches or self._moves.is_active or applied.kinds & _RELEVANT_KINDS:
+            return True
+        if self._data_rollbacks.is_active or (self._undo.awaits_stops and applied.kinds & _TASK_KINDS):
             return True
         return any(self._is_writer(change.key) for change in applied.transitions if change.kind in _TASK_KINDS)
 
@@ -75,6 +79,7 @@ class StandbyReconciler:
             *self._moves.reconcile(),
             *self._evacuations.reconcile(self._groups),
             *self._undo.reconcile(self._groups),
+            *self._data_rollbacks.reconcile(self._switches),
             *plan_retirements(view),
             *(plan_base_expiry(view, group, self._context.clock.wall_ms()) for group in self._groups),
         ]

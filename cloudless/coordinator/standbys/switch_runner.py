@@ -16,7 +16,7 @@ from cloudless.core.model import HeldVolume, SwitchKind, SwitchPhase, VolumeReco
 from cloudless.core.plan import Change
 from cloudless.core.standbys.failover_replays import needs_replay
 from cloudless.core.standbys.groups import VolumeGroup
-from cloudless.core.standbys.switch_records import abort_switch, get_switch
+from cloudless.core.standbys.switch_records import abort_switch, find_reserved_id, get_switch
 from cloudless.core.standbys.switch_steps import SwitchFacts, plan_switch_step
 from cloudless.core.standbys.undo_snapshots import find_source_id
 from cloudless.errors import Unavailable
@@ -47,6 +47,8 @@ class SwitchRunner:
             self._observe(group), prepared=job is not None and job.done() and not error, replays=self._replays
         )
         step = plan_switch_step(context.view, group, facts)
+        if job is not None and not step.needs_agent and get_switch(group.records[0]).with_release:
+            self._jobs.pop(_build_key(group)).cancel()  # A node that returns gets new attempts.
         if step.needs_agent and error:
             return abort_switch(context.view, group, error)
         if step.needs_agent and job is None:
@@ -73,7 +75,7 @@ class SwitchRunner:
             name=record.name,
             created_at_ms=switch.ordered_at_ms,
             database=record.database,
-            pooled=True,
+            pooled=not find_reserved_id(record, switch),
         )
         source_id = find_source_id(record, switch.snapshot_id)
         if not needs_replay(switch):

@@ -1,135 +1,165 @@
-"""Take a snapshot of each protected group before a release, and delete the snapshots that are no longer retained."""
+"""Take the undo snapshots that releases wait for, and delete the snapshots that are no longer recorded."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 
 from cloudless.coordinator.standbys.context import StandbyContext
+from cloudless.coordinator.standbys.snapshot_calls import Outcomes, SnapshotCalls
 from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
 from cloudless.coordinator.state.job_runner import Job, describe_failure
-from cloudless.core.model import UndoSnapshot, WorkloadRecord
+from cloudless.core.compose.releases.restore_points.write_evidence import Refresh, build_baseline, check_refresh
+from cloudless.core.model import PointState
 from cloudless.core.plan import Change
-from cloudless.core.standbys.groups import VolumeGroup, is_pooled
-from cloudless.core.standbys.pending_releases import list_pending_releases, list_snapshot_dependents
+from cloudless.core.standbys.groups import VolumeGroup, split_by_disk
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
-from cloudless.core.standbys.standby_choice import check_pool
-from cloudless.core.standbys.undo_snapshots import (
-    admit_after_failure,
-    admit_releases,
-    build_undo_snapshots,
-    describe_release,
+from cloudless.core.standbys.snapshot_orders import (
+    Outcome,
+    SnapshotOrder,
+    find_order,
+    record_outcomes,
+    select_base_id,
+    write_point,
 )
+from cloudless.core.standbys.snapshot_retention import plan_expiry
+from cloudless.core.standbys.standby_choice import check_disk
+from cloudless.core.state.releases import find_project, list_projects
+from cloudless.core.volumes.claims import list_stored_volumes
 from cloudless.core.volumes.volume_lookup import find_copies
-from cloudless.errors import CloudlessError, Unavailable
 
-CAPTURE_TIMEOUT_S = 20.0
-RETRY_DELAY_S = 1.0
-REQUIRED_RETRY_PERIOD_S = 10.0
-"""The time between the captures for a workload that a failed snapshot blocks."""
+OPTIONAL_COPY_TIMEOUT_S = 40.0
+"""The time for a copy that its release does not require. The next release continues that copy."""
+REFRESH_TIMEOUT_S = 120.0
+RETRY_PERIOD_S = 10.0
+"""The time between the captures for a workload that a failed snapshot blocks, and between failed deletions."""
+
+
+@dataclass(slots=True)
+class _Capture:
+    order: SnapshotOrder
+    template: PoolSnapshot
+    started_s: float
+    outcomes: Outcomes = field(default_factory=dict)
+    job: Job = field(init=False)
 
 
 @dataclass(frozen=True, slots=True)
-class _Capture:
-    release_ids: frozenset[str]
-    snapshots: Mapping[str, UndoSnapshot]
+class _Pruning:
+    """The latest deletion in a namespace. `inputs` is the state whose change triggers another one."""
+
+    inputs: object
     job: Job
     started_s: float
 
 
 class UndoSnapshotter:
+    """`awaits_stops` is set while a point may be refreshed as soon as tasks have stopped."""
+
     def __init__(self, context: StandbyContext) -> None:
         self._context = context
-        self._captures: dict[tuple[str, ...], _Capture] = {}
+        self._captures: dict[str, _Capture] = {}
+        self._prunings: dict[str, _Pruning] = {}
+        self.awaits_stops = False
 
     def reconcile(self, groups: Sequence[VolumeGroup]) -> list[Change | None]:
-        """Start and cancel the calls to agents, and return the changes to commit."""
-        for ids in sorted(self._captures.keys() - {group.ids for group in groups}):
-            self._captures.pop(ids).job.cancel()
-        namespaces = {group.namespace for group in groups}
-        pending = {namespace: list_pending_releases(self._context.view, namespace) for namespace in namespaces}
-        return [self._advance(group, pending[group.namespace]) for group in groups]
-
-    def _advance(self, group: VolumeGroup, pending: Mapping[str, WorkloadRecord]) -> Change | None:
+        """Start and cancel the calls to agents, and return the changes to commit. `groups` are the protected groups."""
         view = self._context.view
-        admitted = [set(record.admitted_releases) for record in group.records]
-        waiting = {id: record for id, record in pending.items() if not any(id in ids for ids in admitted)}
-        capture = self._captures.get(group.ids)
-        is_retry = not waiting and any(record.snapshot_error for record in group.records)
-        if capture is not None and not (capture.release_ids <= waiting.keys() if capture.release_ids else is_retry):
-            self._captures.pop(group.ids).job.cancel()
-            self._context.jobs.start(f"deleting old undo snapshots of {group.describe()}", self._prune(group))
-            capture = None
-        if is_retry:
-            return self._retry(group, pending)
-        if all(pending.keys() <= ids for ids in admitted):
+        projects = [project for project in list_projects(view) if any(r.restore_point for r in project.releases)]
+        self.awaits_stops = any(project.releases[-1].is_monitored for project in projects)
+        namespaces = {*(group.namespace for group in groups), *(project.namespace for project in projects)}
+        changes = []
+        for namespace in sorted({*namespaces, *self._captures, *self._prunings}):
+            protected = [volume for group in groups if group.namespace == namespace for volume in group.volumes]
+            order = find_order(view, namespace, protected)
+            changes.append(self._advance(namespace, order) if order else self._maintain(namespace))
+        return changes
+
+    def _advance(self, namespace: str, order: SnapshotOrder) -> Change | None:
+        context, capture = self._context, self._captures.get(namespace)
+        if not order.volumes:  # The volumes are new, or their protection has only just started.
+            return record_outcomes(context.view, order, "", context.clock.wall_ms(), {})
+        if capture is None or not order.continues(capture.order):
+            self._start_capture(order)
             return None
-        pooled = tuple(volume for volume in group.volumes if is_pooled(view, volume.record))
-        if not waiting or not pooled:  # The volumes are new, or their protection has only just started.
-            return admit_releases(group, pending, {})
-        label = describe_release(view, group.namespace, waiting.values())
-        if error := check_pool(view, group.node_id, group.agent_id) or (capture and describe_failure(capture.job)):
-            is_required = bool(list_snapshot_dependents(view, group.namespace))
-            return admit_after_failure(
-                group, pending, label, error, self._context.clock.wall_ms(), is_required=is_required
-            )
-        if capture is None:
-            capture = self._captures[group.ids] = self._start_capture(VolumeGroup(pooled), frozenset(waiting), label)
-        return admit_releases(group, pending, capture.snapshots) if capture.job.done() else None
+        if not capture.job.done():
+            return None
+        failed = {volume.record.name: Outcome(describe_failure(capture.job)) for volume in order.volumes}
+        outcomes = capture.outcomes or failed
+        if order.is_retry and any(
+            outcome.error for outcome in outcomes.values()
+        ):  # Only the first failure is recorded.
+            if context.clock.monotonic_s() >= capture.started_s + RETRY_PERIOD_S:
+                self._start_capture(order)
+            return None
+        return record_outcomes(context.view, order, capture.template.id, capture.template.captured_at_ms, outcomes)
 
-    def _retry(self, group: VolumeGroup, pending: Mapping[str, WorkloadRecord]) -> Change | None:
-        """Repeat a failed snapshot while a workload requires it. Further failures are not recorded."""
-        view, capture = self._context.view, self._captures.get(group.ids)
-        if not (dependents := list_snapshot_dependents(view, group.namespace)):
-            return admit_releases(group, pending, {})
-        if capture is not None:
-            if not describe_failure(capture.job):
-                return admit_releases(group, pending, capture.snapshots) if capture.job.done() else None
-            if self._context.clock.monotonic_s() < capture.started_s + REQUIRED_RETRY_PERIOD_S:
-                return None
-        pooled = tuple(volume for volume in group.volumes if is_pooled(view, volume.record))
-        if pooled and not check_pool(view, group.node_id, group.agent_id):
-            # The other workloads of the release may have started already.
-            label = f"the migration of {describe_release(view, group.namespace, dependents)}"
-            self._captures[group.ids] = self._start_capture(VolumeGroup(pooled), frozenset(), label)
-        return None
-
-    def _start_capture(self, group: VolumeGroup, release_ids: frozenset[str], label: str) -> _Capture:
-        context, now_ms = self._context, self._context.clock.wall_ms()
+    def _start_capture(self, order: SnapshotOrder) -> None:
+        context = self._context
+        self._cancel_capture(order.namespace)
         snapshot_id = build_snapshot_id(context.term, context.clock.monotonic_s(), "undo")
-        snapshots = [
-            PoolSnapshot(volume_id=id, id=snapshot_id, captured_at_ms=now_ms, undo=True, label=label)
-            for id in group.ids
-        ]
-        job = context.jobs.start(f"taking an undo snapshot of {group.describe()}", self._capture(group, snapshots))
-        return _Capture(
-            release_ids, build_undo_snapshots(group, snapshot_id, label, now_ms), job, context.clock.monotonic_s()
+        template = PoolSnapshot(
+            volume_id="", id=snapshot_id, captured_at_ms=context.clock.wall_ms(), undo=True, label=order.label
         )
+        base_ids = {volume.record.name: select_base_id(context.view, order, volume.record) for volume in order.volumes}
+        calls = SnapshotCalls(
+            context.storage, context.view, context.clock, template, base_ids, _select_timeout_s(order)
+        )
+        capture = self._captures[order.namespace] = _Capture(order, template, context.clock.monotonic_s())
 
-    async def _capture(self, group: VolumeGroup, snapshots: Sequence[PoolSnapshot]) -> None:
-        reason = f"node {group.node_id} did not take the snapshot within {CAPTURE_TIMEOUT_S:g} s"
-        try:
-            async with asyncio.timeout(CAPTURE_TIMEOUT_S):
-                while True:
-                    try:
-                        return await self._context.storage.capture(Disk(group.node_id, group.agent_id), snapshots)
-                    except CloudlessError as error:
-                        if not error.retryable:
-                            raise
-                        reason = error.message
-                    await self._context.clock.sleep(RETRY_DELAY_S)
-        except TimeoutError as error:
-            raise Unavailable(reason) from error
+        async def run() -> None:
+            capture.outcomes = await calls.capture(order.volumes)
 
-    async def _prune(self, group: VolumeGroup) -> None:
-        """Delete the unrecorded snapshots that are older than a recorded snapshot. The next release retries."""
-        view, storage, disk = self._context.view, self._context.storage, Disk(group.node_id, group.agent_id)
-        retained_ids = {snapshot.id for record in group.records for snapshot in record.undo_snapshots}
-        newest_id = max(retained_ids, default="")
-        directory_ids = {copy.held.id for name in group.names for copy in find_copies(view, group.namespace, name)}
-        listed = await storage.list_snapshots(disk)
-        owned = (snapshot for snapshot in listed if snapshot.undo and snapshot.volume_id in directory_ids)
-        if expired := [snapshot for snapshot in owned if snapshot.id < newest_id and snapshot.id not in retained_ids]:
-            await storage.delete_snapshots(disk, index_by_volume(expired))
+        capture.job = context.jobs.start(f"taking undo snapshots for {order.label} in {order.namespace}", run())
+
+    def _cancel_capture(self, namespace: str) -> None:
+        if (capture := self._captures.pop(namespace, None)) is not None:
+            capture.job.cancel()
+        if (pruning := self._prunings.get(namespace)) is not None:
+            self._prunings[namespace] = replace(pruning, inputs=None)
+
+    def _maintain(self, namespace: str) -> Change | None:
+        view, now_ms = self._context.view, self._context.clock.wall_ms()
+        if namespace in self._captures:
+            self._cancel_capture(namespace)
+        project = find_project(view, namespace)
+        point = project.releases[-1].restore_point if project is not None else None
+        if project is not None and point is not None and check_refresh(view, project) is Refresh.NOW:
+            baseline = build_baseline(view, namespace, point)
+            return write_point(view, namespace, replace(point, state=PointState.REFRESHING, baseline=baseline))
+        self._start_pruning(namespace)
+        volumes = (volume for volume in list_stored_volumes(view, namespace) if volume.record.undo_snapshots)
+        return next(filter(None, (plan_expiry(view, volume, now_ms) for volume in volumes)), None)
+
+    def _start_pruning(self, namespace: str) -> None:
+        view, now_s = self._context.view, self._context.clock.monotonic_s()
+        groups = split_by_disk(volume for volume in list_stored_volumes(view, namespace) if volume.record.node_id)
+        available = [group for group in groups if not check_disk(view, group.node_id, group.agent_id)]
+        inputs = [[snapshot.id for snapshot in record.undo_snapshots] for g in available for record in g.records]
+        if (latest := self._prunings.get(namespace)) is not None:
+            must_retry = describe_failure(latest.job) and now_s >= latest.started_s + RETRY_PERIOD_S
+            if not latest.job.done() or (inputs == latest.inputs and not must_retry):
+                return
+        work = self._prune(available, build_snapshot_id(self._context.term, now_s))
+        job = self._context.jobs.start(f"deleting old undo snapshots in {namespace}", work)
+        self._prunings[namespace] = _Pruning(inputs, job, now_s)
+
+    async def _prune(self, groups: Sequence[VolumeGroup], current_id: str) -> None:
+        """Delete the unrecorded snapshots from before `current_id`, at which time no capture was in progress."""
+        view, storage = self._context.view, self._context.storage
+        for group in groups:
+            disk = Disk(group.node_id, group.agent_id)
+            retained = {(snapshot.source_id, snapshot.id) for r in group.records for snapshot in r.undo_snapshots}
+            directory_ids = {copy.held.id for name in group.names for copy in find_copies(view, group.namespace, name)}
+            listed = await storage.list_snapshots(disk)
+            owned = (snapshot for snapshot in listed if snapshot.undo and snapshot.volume_id in directory_ids)
+            if expired := [old for old in owned if old.id < current_id and (old.volume_id, old.id) not in retained]:
+                await storage.delete_snapshots(disk, index_by_volume(expired))
+
+
+def _select_timeout_s(order: SnapshotOrder) -> float | None:
+    """A required copy takes as long as it needs, because the old version is still running."""
+    if order.point is not None and order.point.state is PointState.REFRESHING:
+        return REFRESH_TIMEOUT_S
+    return None if order.point is not None and order.point.is_required else OPTIONAL_COPY_TIMEOUT_S

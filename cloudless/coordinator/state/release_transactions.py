@@ -48,9 +48,14 @@ def add_history(
 
 
 def build_rollback(
-    build_event: BuildEvent | None, view: View, namespace: str, plan: RollbackPlan, may_see: Callable[[str], bool]
+    build_event: BuildEvent | None,
+    view: View,
+    namespace: str,
+    plan: RollbackPlan,
+    may_see: Callable[[str], bool],
+    *extra: Change,
 ) -> Change:
-    """Return the transaction of a rollback. Raises Conflict, InvalidSpec or TooLarge."""
+    """Return the transaction of a rollback, including the `extra` changes. Raises Conflict, InvalidSpec or TooLarge."""
     message = f"rolled back to release {plan.target.number}"
     events = [
         build_event(
@@ -70,7 +75,7 @@ def build_rollback(
         Precondition(keys.workload(namespace, name), view.workloads[namespace, name].mod_revision)
         for name in list_services(view, namespace)
     )
-    change = merge_changes(change, Change(preconditions=tuple(unchanged)), *plan.data_switches)
+    change = merge_changes(change, Change(preconditions=tuple(unchanged)), *plan.data_switches, *extra)
     if plan.history is not None:
         change = add_history(build_event, view, change, plan.history)[0]
     for promotion in plan.promotions:

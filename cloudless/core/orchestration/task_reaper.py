@@ -10,6 +10,7 @@ anyway:
 - A few tasks of the current template that have crashed within the last hour, so that their crashes still count.
 - The newest task of each slot that may be filled again. The next task ID is derived from it, and must not repeat the ID
   of a deleted task.
+- All tasks of a project whose data may still be reverted automatically, because their reports decide that.
 - Tasks that may still write to a network drive, because the next task waits for them.
 - The newest task of a workload that was never updated, while the pre-deploy hook of a dependency has failed. Without
   any task, the workload would count as new, and the failed hook would block its replacement tasks.
@@ -36,6 +37,7 @@ from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.orchestration.task_transactions import delete_task
 from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import Task, View, find_record
+from cloudless.core.state.restore_points import has_baseline
 from cloudless.core.tasks.crash_history import INCIDENTS_MAX, WINDOW_MS
 from cloudless.core.volumes.drive_fencing import may_write
 
@@ -56,7 +58,7 @@ def plan_reap(
     """
     changes: list[Change] = []
     for namespace, name in sorted(find_workload_refs(view) if refs is None else refs):
-        if keys.workload(namespace, name) not in view.quarantined:
+        if keys.workload(namespace, name) not in view.quarantined and not has_baseline(view, namespace):
             changes.extend(_reap_workload(view, namespace, name, now_ms, keep_per_workload))
     for task_id in sorted(view.stray_observed):
         if keys.task_desired(task_id) not in view.quarantined:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from cloudless.core import keys
 from cloudless.core.model import RolloutPhase, TaskDesired, VolumeStandby, WorkloadMode, WorkloadSpec
 from cloudless.core.orchestration.condition_evictions import describe_condition
+from cloudless.core.orchestration.data_rollback_holds import describe_rollback_hold
 from cloudless.core.orchestration.groups.group_placement import evict_separated_tasks
 from cloudless.core.orchestration.node_downtime import REMOVED_S, describe_downtime, node_downtime_s
 from cloudless.core.orchestration.per_node_planner import (
@@ -48,9 +49,10 @@ from cloudless.core.plan import Change, Plan
 from cloudless.core.scheduling import Diagnosis, FreeCapacity
 from cloudless.core.scheduling.pending_failovers import has_failed_over
 from cloudless.core.state.cluster_view import View, Workload, find_runtime_failure
+from cloudless.core.state.restore_points import has_baseline
 from cloudless.core.volumes.drive_fencing import find_wait_for_task
 from cloudless.core.volumes.recovery_state import describe_recovery_wait
-from cloudless.core.waits import Wait, WaitEnd, WaitReason
+from cloudless.core.waits import NO_WAIT, Wait, WaitEnd, WaitReason
 
 WAITING_LINES_MAX = 20
 
@@ -189,6 +191,8 @@ def plan_workload(
         return _plan_unreadable(namespace, name, "the rollout record cannot be read, so the workload is left unchanged")
     if keys.runs(namespace, name) in view.quarantined:
         return _plan_unreadable(namespace, name, "the run history cannot be read, so the workload is left unchanged")
+    if hold := describe_rollback_hold(view, workload.record):
+        return _plan_stops(view, namespace, name, stamp, capacity, hold)
     if changes := plan_image_volume_records(view, workload.record, now_ms):
         return WorkloadPlan(namespace, name, changes)
     plan = _plan_active_workload(view, workload, stamp, unreachable_s, capacity)
@@ -226,6 +230,8 @@ def _plan_active_workload(
     step = plan_rollout(view, workload, inventory, kept, replicas, stamp, awaited)
     if change := step.change or _plan_pre_deploy_failure(view, workload, stamp):
         return WorkloadPlan(record.namespace, record.name, (change,))
+    if has_baseline(view, record.namespace):
+        step = replace(step, limits=replace(step.limits, fallback=0))
     if step.overdue:  # This plan only identifies the blockers. It is not committed and must not reserve capacity.
         capacity = FreeCapacity(view, unreachable_s)
     if step.overdue or not uses_runs(view, record):
@@ -332,10 +338,18 @@ def _plan_orphaned_tasks(
 ) -> WorkloadPlan:
     if keys.workload(namespace, name) in view.quarantined:
         return _plan_unreadable(namespace, name, "the workload record cannot be read, so its tasks are left unchanged")
+    return _plan_stops(view, namespace, name, stamp, capacity, NO_WAIT)
+
+
+def _plan_stops(
+    view: View, namespace: str, name: str, stamp: DecisionStamp, capacity: FreeCapacity, hold: Wait
+) -> WorkloadPlan:
+    """Stop all tasks of a workload that is held, or that no longer exists."""
     active = [task for task in tasks_of(view, namespace, name) if task.active]
     for task in active:
         capacity.mark_stopping(task)
-    return WorkloadPlan(namespace, name, tuple(stop_task(task, stamp, "its workload was removed") for task in active))
+    stops = tuple(stop_task(task, stamp, str(hold) or "its workload was removed") for task in active)
+    return WorkloadPlan(namespace, name, stops, waiting=(hold,) if hold else ())
 
 
 def _plan_deletion(
@@ -344,13 +358,13 @@ def _plan_deletion(
     record = workload.record
     changes: list[Change] = []
     waiting: list[str] = []
-    tasks = tasks_of(view, record.namespace, record.name)
+    tasks, is_evidence = tasks_of(view, record.namespace, record.name), has_baseline(view, record.namespace)
     for task in tasks:
         node_id = task.desired.node_id
         absent_s = node_downtime_s(view, node_id, unreachable_s)
         wait = find_wait_for_task(view, task, tasks, unreachable_s) if absent_s == REMOVED_S else None
         if task.ended or (absent_s == REMOVED_S and wait is None):
-            changes.append(delete_task(task, "its workload is deleted"))
+            changes += [] if is_evidence else [delete_task(task, "its workload is deleted")]
             continue
         if task.wanted:
             capacity.mark_stopping(task)

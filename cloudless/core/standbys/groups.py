@@ -6,7 +6,7 @@ from the workloads, so a volume that a later release adds becomes part of the gr
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cloudless.core.model import HeldVolume, VolumeProtection, VolumeRecord, VolumeStandby
@@ -81,6 +81,13 @@ def list_namespace_groups(view: View, namespace: str) -> list[VolumeGroup]:
     disks = sorted({(record.node_id, record.agent_id) for record in records if record.node_id})
     groups = (group for disk in disks for group in _list_disk_groups(view, namespace, *disk))
     return sorted(groups, key=lambda group: group.names)
+
+
+def split_by_disk(volumes: Iterable[StoredVolume]) -> list[VolumeGroup]:
+    by_disk: dict[tuple[str, str], list[StoredVolume]] = {}
+    for volume in sorted(volumes, key=lambda volume: volume.record.name):
+        by_disk.setdefault((volume.record.node_id, volume.record.agent_id), []).append(volume)
+    return [VolumeGroup(tuple(group)) for group in by_disk.values()]
 
 
 def list_volume_records(view: View) -> list[VolumeRecord]:

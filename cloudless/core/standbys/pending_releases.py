@@ -11,6 +11,7 @@ from cloudless.core.model import ImagePullPolicy, WorkloadRecord
 from cloudless.core.orchestration.revisions import find_revision, find_rollout
 from cloudless.core.orchestration.start_order.conditions import needs_snapshot
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import is_rollback
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.core.volumes.claims import list_stored_volumes
 
@@ -52,7 +53,7 @@ def is_rollout_pending(view: View, record: WorkloadRecord) -> bool:
 
 def _is_release(view: View, record: WorkloadRecord) -> bool:
     """Exclude rollbacks, restarts and one-off commands, so that troubleshooting does not evict the needed snapshot."""
-    if record.rollback_of or ONE_OFF_ANNOTATION in record.annotations:
+    if is_rollback(view, record) or ONE_OFF_ANNOTATION in record.annotations:
         return False
     if not record.rollout_generation:
         return not record.spec.schedule  # A scheduled workload often has no tasks, so it would appear to be new.

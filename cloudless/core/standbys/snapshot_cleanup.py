@@ -18,6 +18,7 @@ from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_movin
 from cloudless.core.standbys.snapshot_ids import is_cycle_snapshot
 from cloudless.core.standbys.standby_records import is_only_data, list_standbys
 from cloudless.core.state.cluster_view import View, list_records
+from cloudless.core.state.releases import find_project
 from cloudless.core.volumes.restore_state import list_active_sources
 from cloudless.core.volumes.standby_state import find_standby, find_switch
 from cloudless.core.volumes.volume_lookup import list_stale_nodes
@@ -45,7 +46,7 @@ def select_obsolete(
         if must_keep(view, standby, former) or (former.node_id == node_id and is_fallback(view, standby, former))
     }
     pending_ids |= list_base_volume_ids(view, node_id)
-    protected_names = {(record.namespace, record.name) for record in records.values() if record.protection}
+    names = {(record.namespace, record.name) for record in records.values() if _takes_snapshots(view, record)}
     is_complete = is_view_complete(view)
     cloning = {(source.standby_of, source.snapshot_id) for source, at in list_active_sources(view) if at == node_id}
 
@@ -56,7 +57,7 @@ def select_obsolete(
         if record is not None and (record.protection or find_switch(record) or is_moving(record)):
             return _is_superseded(view, record, snapshot)
         copy = find_directory(view, node_id, snapshot.volume_id)
-        if snapshot.undo and copy is not None and (copy.namespace, copy.name) in protected_names:
+        if snapshot.undo and copy is not None and (copy.namespace, copy.name) in names:
             return False
         return is_complete and snapshot.volume_id not in pending_ids
 
@@ -106,6 +107,12 @@ def is_view_complete(view: View) -> bool:
     """Return whether a directory without a record is certain to be unused."""
     is_unreadable = any(key.startswith((keys.VOLUMES, keys.VOLUME_STANDBYS)) for key in view.quarantined)
     return not is_unreadable and not list_stale_nodes(view)
+
+
+def _takes_snapshots(view: View, record: VolumeRecord) -> bool:
+    """Return whether the undo snapshotter decides about a volume's undo snapshots."""
+    project = find_project(view, record.namespace)
+    return bool(record.protection) or (project is not None and any(entry.restore_point for entry in project.releases))
 
 
 def _has_original(view: View, former: RetiredStandby) -> bool:

@@ -23,28 +23,44 @@ from cloudless.core.standbys.fallbacks import retire_for_switch
 from cloudless.core.standbys.groups import VolumeGroup, list_group_tasks
 from cloudless.core.standbys.standby_records import write_standbys
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.restore_points import find_snapshot
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.directory_installs import Cause, Installation, install_directories
-from cloudless.core.volumes.standby_state import find_switch, mark_switch_failed
-from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timestamp_ms, write_records
+from cloudless.core.volumes.standby_state import find_standby, find_switch, mark_switch_failed
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, monotonic_timestamp_ms, write_records
 
 FAILOVERS_MAX = 20
 """The number of unacknowledged failovers that a volume's record lists."""
 
 
 def list_active_switches(view: View) -> list[VolumeGroup]:
-    """Return the volumes of each active switch."""
-    switches: dict[tuple[str, str], list[StoredVolume]] = {}
+    """Return the volumes of each active switch, separately for each node."""
+    switches: dict[tuple[str, str, str], list[StoredVolume]] = {}
     for _, entry in sorted(view.entries_of(VolumeRecord).items()):
         record = entry.record
         if (switch := find_switch(record)) is not None:
-            switches.setdefault((record.namespace, switch.order), []).append(StoredVolume(record, entry.mod_revision))
+            key = record.namespace, switch.order, switch.node_id
+            switches.setdefault(key, []).append(StoredVolume(record, entry.mod_revision))
     return [VolumeGroup(tuple(volumes)) for volumes in switches.values()]
 
 
 def get_switch(record: VolumeRecord) -> VolumeSwitch:
     assert record.switch is not None, "expected a switch in the volume's record"
     return record.switch
+
+
+def find_reserved_id(record: VolumeRecord, switch: VolumeSwitch) -> str:
+    """Return the directory that a revert's snapshot becomes, or "" if the snapshot is cloned instead."""
+    snapshot = find_snapshot(record, switch.snapshot_id) if switch.kind is SwitchKind.REVERT else None
+    return snapshot.directory_id if snapshot is not None else ""
+
+
+def is_cloned(view: View, group: VolumeGroup) -> bool:
+    """Return whether the node has reported the new directories of a switch, and is not about to delete them."""
+    return all(
+        any(copy.held.id == get_switch(record).id for copy in find_copies(view, record.namespace, record.name))
+        for record in group.records
+    )
 
 
 def build_directory_id(*seeds: object) -> str:
@@ -59,7 +75,7 @@ def start_switch(view: View, group: VolumeGroup, switch: VolumeSwitch) -> Change
         # The directory must be newer than the volume despite clock skew, or a restored older state would ignore it.
         since_ms = max(switch.ordered_at_ms, monotonic_timestamp_ms(view, record.namespace, record.name, volume, 0) + 1)
         new_id = build_directory_id(record.id, switch.order, volume.mod_revision, since_ms)
-        directory_id = record.id if switch.kind is SwitchKind.CONVERT else new_id
+        directory_id = record.id if switch.kind is SwitchKind.CONVERT else find_reserved_id(record, switch) or new_id
         stream = find_failover_stream(view, record, switch.node_id) if switch.kind is SwitchKind.FAILOVER else None
         own = replace(switch, id=directory_id, ordered_at_ms=since_ms, wal_stream_id=stream.id if stream else "")
         records.append(replace(record, switch=own))
@@ -85,12 +101,13 @@ def record_replays(group: VolumeGroup, results: Mapping[str, ReplayResult]) -> C
 
 
 def abort_switch(view: View, group: VolumeGroup, error: str) -> Change:
-    """Mark a switch as failed and delete its new directories, which no task has used."""
-    records, to_delete = [], {}
+    """Mark a switch as failed and delete its clones, which no task has used."""
+    records = []
+    to_delete: dict[str, str] = {}
     for record in group.records:
         switch, failed = get_switch(record), mark_switch_failed(record, error)
         if switch.kind is not SwitchKind.CONVERT:
-            to_delete[switch.id] = switch.node_id
+            to_delete |= {} if find_reserved_id(record, switch) else {switch.id: switch.node_id}
             # A directory that is reported late must not be mistaken for a newer volume.
             failed = replace(failed, created_at_ms=max(record.created_at_ms, switch.ordered_at_ms))
         records.append(failed)
@@ -107,9 +124,10 @@ def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
     cause = Cause.FAILOVER if switch.kind is SwitchKind.FAILOVER else Cause.REVERT
     installations = [_build_installation(view, volume, now_ms) for volume in group.volumes]
     reason = f"{_describe(group, switch)} is complete on node {switch.node_id}"
+    replicated = (record for record in group.records if record.protection or find_standby(view, record))
     changes = [
         install_directories(view, cause, installations, reason),
-        write_standbys(view, [retire_for_switch(view, record, get_switch(record)) for record in group.records], ""),
+        write_standbys(view, [retire_for_switch(view, record, get_switch(record)) for record in replicated], ""),
     ]
     if cause is Cause.FAILOVER:
         changes.append(_give_up_tasks(view, group, now_ms))

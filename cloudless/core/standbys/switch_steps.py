@@ -23,16 +23,18 @@ from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.conversion import find_restart_obstacle
 from cloudless.core.standbys.failover import check_primary, find_automatic_obstacle, find_failover_obstacle
 from cloudless.core.standbys.failover_replays import is_replay_due, list_pending_replays, stop_writers
-from cloudless.core.standbys.groups import VolumeGroup, find_directory, is_pooled, list_group_tasks
+from cloudless.core.standbys.groups import VolumeGroup, is_pooled, list_group_tasks
 from cloudless.core.standbys.pool_failures import find_pool_wait
 from cloudless.core.standbys.standby_choice import check_disk, check_pool
 from cloudless.core.standbys.switch_records import (
     abort_switch,
     complete_switch,
     get_switch,
+    is_cloned,
     record_replays,
     update_switch,
 )
+from cloudless.core.standbys.undo_snapshots import check_snapshot_disk
 from cloudless.core.state.cluster_view import View
 from cloudless.core.volumes.downloads import find_volume_download_wait, has_download_failed
 from cloudless.core.volumes.volume_fencing import FenceWait, NodeOutage, WaitState, find_fence_wait
@@ -59,13 +61,24 @@ class SwitchStep:
 
 def plan_switch_step(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
     switch = get_switch(group.records[0])
+    if switch.kind is SwitchKind.REVERT:
+        return _plan_revert(view, group, facts)
     if error := check_pool(view, switch.node_id, switch.agent_id) or _check_request(view, group, facts):
         return SwitchStep(abort_switch(view, group, error))
     if switch.kind is SwitchKind.CONVERT:
         return _plan_conversion(view, group, facts)
-    if switch.kind is SwitchKind.FAILOVER:
-        return _plan_failover(view, group, facts)
-    if not _is_cloned(view, group):
+    return _plan_failover(view, group, facts)
+
+
+def _plan_revert(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
+    """A rollback with data performs all steps after the clone, and decides how long to wait for a node."""
+    switch = get_switch(group.records[0])
+    outage = check_snapshot_disk(view, group, switch.snapshot_id)
+    if switch.with_release and (is_cloned(view, group) or check_disk(view, group.node_id, group.agent_id)):
+        return SwitchStep()
+    if outage:
+        return SwitchStep(abort_switch(view, group, outage))
+    if not is_cloned(view, group):
         return SwitchStep(needs_agent=True)
     if switch.phase is SwitchPhase.PREPARING:
         return SwitchStep(_stop_tasks(view, group))
@@ -115,7 +128,7 @@ def _plan_failover(view: View, group: VolumeGroup, facts: SwitchFacts) -> Switch
         return SwitchStep(_set_message(group, wait.message))
     if list_pending_replays(group):
         return _plan_replay(view, group, facts, wait)
-    if not _is_cloned(view, group):
+    if not is_cloned(view, group):
         return SwitchStep(needs_agent=True)
     if wait.state not in (WaitState.OVER, WaitState.NEEDS_CONFIRMATION):
         return SwitchStep(_set_message(group, wait.message))
@@ -125,7 +138,7 @@ def _plan_failover(view: View, group: VolumeGroup, facts: SwitchFacts) -> Switch
 
 def _plan_writer_exit(view: View, group: VolumeGroup, facts: SwitchFacts) -> SwitchStep:
     """Stop the tasks on an online node, once a clone has shown that the standby is usable."""
-    if not _is_cloned(view, group):
+    if not is_cloned(view, group):
         return SwitchStep(needs_agent=True)
     if get_switch(group.records[0]).automatic:
         pool_wait = find_pool_wait(view, group, facts.outage, facts.now_ms)
@@ -142,10 +155,6 @@ def _plan_replay(view: View, group: VolumeGroup, facts: SwitchFacts, wait: Fence
     if all(switch.id in facts.replays for switch in list_pending_replays(group)):
         return SwitchStep(record_replays(group, facts.replays))
     return SwitchStep(needs_agent=True)
-
-
-def _is_cloned(view: View, group: VolumeGroup) -> bool:
-    return all(find_directory(view, switch.node_id, switch.id) for switch in map(get_switch, group.records))
 
 
 def _stop_tasks(view: View, group: VolumeGroup) -> Change:

@@ -1,125 +1,78 @@
-"""Record the snapshots that are taken before releases, and plan a revert to such a snapshot.
-
-A snapshot is recorded in the transaction that admits its releases. Users see only recorded snapshots, so a capture that
-finishes late, or that a former leader requested, is never presented as the state before a release.
-"""
+"""List the undo snapshots of a volume, and plan a revert to one of them. `snapshot_orders` records the snapshots."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from dataclasses import replace
+from collections.abc import Collection
 
-from cloudless.core import keys
 from cloudless.core.model import (
-    EventRecord,
-    Severity,
     SwitchKind,
     UndoSnapshot,
     VolumeRecord,
     VolumeSwitch,
-    WorkloadRecord,
 )
-from cloudless.core.plan import Change, PutRecord
+from cloudless.core.plan import Change
 from cloudless.core.standbys.conversion import find_restart_obstacle
 from cloudless.core.standbys.groups import VolumeGroup, find_volume_group, is_moving
-from cloudless.core.standbys.standby_choice import check_pool
-from cloudless.core.standbys.switch_records import start_switch, write_group
+from cloudless.core.standbys.standby_choice import check_disk, check_pool
+from cloudless.core.standbys.switch_records import start_switch
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import find_project, is_compose_service
+from cloudless.core.state.restore_points import find_snapshot
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.volumes.database_versions import has_other_major
 from cloudless.core.volumes.operations import VolumeRequest, require_allowed
 from cloudless.core.volumes.task_binding import describe_newer_copy
+from cloudless.core.volumes.volume_lookup import find_copies
 from cloudless.errors import Conflict, NotFound
 
 RECENT_MS = 86_400_000
-SNAPSHOTS_MAX = 5
-LABEL_WORKLOADS_MAX = 3
 
 Existing = Collection[tuple[str, str]]
 """The directory ID and snapshot ID of each snapshot that a node stores."""
 
 
-def describe_release(view: View, namespace: str, workloads: Collection[WorkloadRecord]) -> str:
-    project = find_project(view, namespace)
-    if project is not None and any(map(is_compose_service, workloads)):
-        return f"release {project.releases[-1].number}"
-    labels = [f"{record.name} generation {record.rollout_generation or 1}" for record in workloads]
-    omitted = len(labels) - LABEL_WORKLOADS_MAX
-    return ", ".join(labels[:LABEL_WORKLOADS_MAX]) + (f" and {omitted} more" if omitted > 0 else "")
-
-
-def build_undo_snapshots(group: VolumeGroup, snapshot_id: str, label: str, now_ms: int) -> dict[str, UndoSnapshot]:
-    """Return the next snapshot of each directory."""
-    number = 1 + max((snapshot.number for record in group.records for snapshot in record.undo_snapshots), default=0)
-    return {
-        id: UndoSnapshot(number=number, id=snapshot_id, source_id=id, captured_at_ms=now_ms, label=label)
-        for id in group.ids
-    }
-
-
-def admit_releases(
-    group: VolumeGroup, release_ids: Collection[str], snapshots: Mapping[str, UndoSnapshot], error: str = ""
-) -> Change:
-    """Let the pending releases start, and record the snapshots that were taken for them, if any.
-
-    An `error` blocks the workloads that require a snapshot.
-    """
-    records = []
-    for record in group.records:
-        added = (snapshots[record.id],) if record.id in snapshots else ()
-        retained = (*record.undo_snapshots, *added)[-SNAPSHOTS_MAX:]
-        records.append(
-            replace(record, admitted_releases=tuple(release_ids), undo_snapshots=retained, snapshot_error=error)
-        )
-    return replace(write_group(group, records, f"releases no longer wait for {group.describe()}"), routine=True)
-
-
-def admit_after_failure(
-    group: VolumeGroup, release_ids: Collection[str], label: str, error: str, now_ms: int, *, is_required: bool
-) -> Change:
-    """Let the pending releases start unless they require the snapshot, and record a warning."""
-    effect = "cannot continue" if is_required else "starts"
-    event = EventRecord(
-        id=f"{now_ms:013d}-{group.ids[0]}",
-        at_ms=now_ms,
-        kind="VolumeSnapshotFailed",
-        subject=f"volume/{group.namespace}/{group.names[0]}",
-        message=f"{label} {effect} without an undo snapshot of {group.describe()}: {error}",
-        severity=Severity.WARNING,
-    )
-    change = admit_releases(group, release_ids, {}, error if is_required else "")
-    return replace(change, puts=(*change.puts, PutRecord(keys.event(event.id), event)))
-
-
 def get_snapshot_group(view: View, namespace: str, name: str) -> VolumeGroup:
-    """Return the group of a protected volume whose pool is available. Raises NotFound or Conflict."""
-    group, full_name = find_volume_group(view, namespace, name), qualified(namespace, name)
+    """Return the group of a volume whose node is available. Raises NotFound or Conflict."""
+    group = find_volume_group(view, namespace, name)
     if group is None:
-        raise NotFound(f"volume {full_name} does not exist on any node", hint="run `cloudless volume list`")
-    if group.protection is None:
-        raise Conflict(
-            f"volume {full_name} has no snapshots, because it is not protected",
-            hint=f"run `cloudless volume protect {full_name}`, or see `cloudless backup list` for its backups",
-        )
-    if outage := check_pool(view, group.node_id, group.agent_id):
-        raise Conflict(
-            f"the snapshots of volume {full_name} are unavailable, because {outage}",
-            hint="try again when the node has recovered",
-        )
+        message = f"volume {qualified(namespace, name)} does not exist on any node"
+        raise NotFound(message, hint="run `cloudless volume list`")
+    require_snapshot_disk(view, group)
     return group
 
 
-def list_usable_snapshots(group: VolumeGroup, name: str, existing: Existing) -> list[UndoSnapshot]:
+def check_snapshot_disk(view: View, group: VolumeGroup, snapshot_id: str = "") -> str:
+    """Return why the group's disk is unavailable, or its pool if that stores the snapshot. Otherwise, return ""."""
+    snapshots = (find_snapshot(record, snapshot_id) for record in group.records)
+    needs_pool = any(snapshot is not None and not snapshot.directory_id for snapshot in snapshots)
+    return (check_pool if needs_pool else check_disk)(view, group.node_id, group.agent_id)
+
+
+def require_snapshot_disk(view: View, group: VolumeGroup, snapshot_id: str = "") -> None:
+    if outage := check_snapshot_disk(view, group, snapshot_id):
+        raise Conflict(
+            f"the snapshots of {group.describe()} are unavailable, because {outage}",
+            hint="try again when the node has recovered",
+        )
+
+
+def is_stored(view: View, record: VolumeRecord, snapshot: UndoSnapshot, existing: Existing) -> bool:
+    """Return whether the volume's node has a snapshot, or the directory that the snapshot has become."""
+    copies = (copy for copy in find_copies(view, record.namespace, record.name) if copy.node_id == record.node_id)
+    return (snapshot.source_id, snapshot.id) in existing or any(
+        copy.held.id == snapshot.directory_id for copy in copies
+    )
+
+
+def list_usable_snapshots(view: View, group: VolumeGroup, name: str, existing: Existing) -> list[UndoSnapshot]:
     """Return the snapshots of a volume, except those that are missing for any volume that was captured with it."""
-    recorded = (snapshot for record in group.records for snapshot in record.undo_snapshots)
-    missing_ids = {snapshot.id for snapshot in recorded if (snapshot.source_id, snapshot.id) not in existing}
-    record = group.records[group.names.index(name)]
-    return [snapshot for snapshot in record.undo_snapshots if snapshot.id not in missing_ids]
+    recorded = ((record, snapshot) for record in group.records for snapshot in record.undo_snapshots)
+    missing_ids = {snapshot.id for record, snapshot in recorded if not is_stored(view, record, snapshot, existing)}
+    snapshots = group.records[group.names.index(name)].undo_snapshots
+    return [snapshot for snapshot in snapshots if snapshot.id not in missing_ids and not snapshot.is_omitted]
 
 
-def get_usable_snapshot(group: VolumeGroup, name: str, number: int, existing: Existing) -> UndoSnapshot:
-    for snapshot in list_usable_snapshots(group, name, existing):
+def get_usable_snapshot(view: View, group: VolumeGroup, name: str, number: int, existing: Existing) -> UndoSnapshot:
+    for snapshot in list_usable_snapshots(view, group, name, existing):
         if snapshot.number == number:
             return snapshot
     full_name = qualified(group.namespace, name)
@@ -131,16 +84,19 @@ def get_usable_snapshot(group: VolumeGroup, name: str, number: int, existing: Ex
 
 def select_captured(group: VolumeGroup, snapshot: UndoSnapshot) -> VolumeGroup:
     """Return the volumes that a snapshot covers, which excludes the volumes that joined the group later."""
-    return VolumeGroup(tuple(volume for volume in group.volumes if _find_snapshot(volume.record, snapshot.id)))
+    own = ((volume, find_snapshot(volume.record, snapshot.id)) for volume in group.volumes)
+    return VolumeGroup(tuple(volume for volume, found in own if found is not None and not found.is_omitted))
 
 
 def find_source_id(record: VolumeRecord, snapshot_id: str) -> str:
     """Return the directory that a snapshot was taken from. After a revert, this may be a copy of the volume."""
-    snapshot = _find_snapshot(record, snapshot_id)
+    snapshot = find_snapshot(record, snapshot_id)
     return snapshot.source_id if snapshot is not None else record.id
 
 
-def plan_revert(view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: str, now_ms: int) -> Change:
+def plan_revert(
+    view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: str, now_ms: int, *, with_release: bool = False
+) -> Change:
     """Return the change that starts a revert. Raises Conflict."""
     for volume in group.volumes:
         if is_moving(volume.record):
@@ -162,12 +118,9 @@ def plan_revert(view: View, group: VolumeGroup, snapshot: UndoSnapshot, order: s
         snapshot_id=snapshot.id,
         captured_at_ms=snapshot.captured_at_ms,
         ordered_at_ms=now_ms,
+        with_release=with_release,
     )
     return start_switch(view, select_captured(group, snapshot), switch)
-
-
-def _find_snapshot(record: VolumeRecord, snapshot_id: str) -> UndoSnapshot | None:
-    return next((snapshot for snapshot in record.undo_snapshots if snapshot.id == snapshot_id), None)
 
 
 def warn_about_move(record: VolumeRecord, now_ms: int) -> str:

@@ -95,6 +95,8 @@ def _build_record(view: View, cause: Cause, installation: Installation) -> Volum
         released_at_ms=0,
         chosen_at_ms=record.chosen_at_ms or (since_ms if cause in _CHOICES else 0),
         move=None,
+        # A directory that tasks write to is no longer a snapshot, and must never be deleted with one.
+        undo_snapshots=tuple(s for s in record.undo_snapshots if s.directory_id != installation.directory_id),
         restore=record.restore if restore_part in parts else None,
         switch=record.switch if _Part.SWITCH in parts else None,
         replaced_id=record.replaced_id if _Part.REPLACED_ID in parts else "",

@@ -5128,7 +5128,7 @@ Global___ServiceChange: _TypeAlias = ServiceChange  # noqa: Y015
 
 @_typing.final
 class PointBaseline(_message.Message):
-    """The store revision at which no client of the data was running, and the `access_mark` of each running task."""
+    """The `access_mark` of each task by task ID, at a moment when no client of the data was running."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -5152,20 +5152,17 @@ class PointBaseline(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-    REVISION_FIELD_NUMBER: _builtins.int
     ACCESS_MARKS_FIELD_NUMBER: _builtins.int
-    revision: _builtins.int
     @_builtins.property
     def access_marks(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
-        revision: _builtins.int = ...,
         access_marks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_marks", b"access_marks", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_marks", b"access_marks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

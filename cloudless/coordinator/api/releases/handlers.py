@@ -2,27 +2,50 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from collections.abc import Callable
+from dataclasses import asdict, replace
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.state_access import WriteDecision, serialize_request
+from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
+from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.workload_admission import authorize_updates
 from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
+from cloudless.coordinator.standbys.snapshot_calls import list_existing
 from cloudless.coordinator.state.release_transactions import build_rollback
+from cloudless.core import feature_gates
 from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
+from cloudless.core.compose.releases.restore_points.data_access import list_mounting
+from cloudless.core.compose.releases.restore_points.data_warnings import (
+    DataWarning,
+    find_data_warning,
+    suggest_data_rollback,
+)
+from cloudless.core.compose.releases.restore_points.rollback_requests import (
+    build_options,
+    get_point,
+    list_data_notes,
+    list_point_groups,
+    require_stored,
+    select_point,
+    start_rollback,
+)
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
 from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_values, redact_record
-from cloudless.core.model import ComposeProjectRecord
+from cloudless.core.model import ComposeProjectRecord, DataRollback, ReleaseSummary, RestorePoint
 from cloudless.core.name_patterns import NAME_PATTERN
+from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, merge_changes
+from cloudless.core.standbys.undo_snapshots import Existing, require_snapshot_disk
 from cloudless.core.state import View
+from cloudless.core.state.cluster_view import require_level
 from cloudless.core.state.releases import find_project
-from cloudless.errors import Conflict, FieldViolation, InvalidSpec, NotFound
+from cloudless.core.state.restore_points import find_active_rollback, is_recorded
+from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
 from cloudless.rpc.v1 import release_pb2 as pb
@@ -32,6 +55,7 @@ from cloudless.rpc.v1.common_pb2 import ReadOptions
 class ReleaseHandlers:
     def __init__(self, context: HandlerContext) -> None:
         self._access = context.access
+        self._context = context
 
     async def ListReleases(self, request: pb.ListReleasesRequest, context: Any) -> pb.ListReleasesResponse:
         view = await self._access.read_view(request.read, context)
@@ -44,34 +68,34 @@ class ReleaseHandlers:
         # The leader stores a new status after a short delay.
         releases = (evaluate_release(view, namespace, project.releases[-1], now_ms), *reversed(project.releases[:-1]))
         removed = list_removed_services(view, namespace) if request.with_removed_services else []
+        rollback = project.data_rollback
         if is_viewer():
             removed = [redact_record(record) for record in removed]
         return pb.ListReleasesResponse(
             header=self._access.header(),
             project=project.name,
             safe_releases=True,
-            releases=[codec.to_message(release, objects_pb2.ReleaseSummary) for release in releases],
+            releases=[_to_release_message(view, namespace, release) for release in releases],
+            data_rollback=codec.to_message(rollback, objects_pb2.DataRollback) if rollback else None,
+            data_warning=_to_warning_message(find_data_warning(view, project)),
             removed_services=[codec.to_message(record, objects_pb2.WorkloadRecord) for record in removed],
         )
 
     async def RestoreRelease(self, request: pb.RestoreReleaseRequest, context: Any) -> pb.RestoreReleaseResponse:
-        namespace = parse_namespace(request.namespace)
-        if request.number < 0:
-            raise InvalidSpec([FieldViolation("number", "must be a release number, or 0 for the default release")])
-
-        def decide(view: View) -> WriteDecision:
-            return self._decide_rollback(view, namespace, request)
-
-        if request.dry_run:
-            answer = decide(await self._access.read_view(ReadOptions(), context)).answer
-            return pb.RestoreReleaseResponse(header=self._access.header(), **answer)
-        written = await self._access.write(request.options, serialize_request(request), decide, context)
-        return pb.RestoreReleaseResponse(header=self._access.header(written.revision), **written.answer)
+        namespace = _parse_request(request)
+        return await self._restore(request, context, lambda view: self._decide_rollback(view, namespace, request))
 
     async def RestoreReleaseWithData(
         self, request: pb.RestoreReleaseRequest, context: Any
     ) -> pb.RestoreReleaseResponse:
-        raise NotImplementedError
+        namespace = _parse_request(request)
+        view = await self._access.read_view(ReadOptions(), context)
+        existing: Existing | CloudlessError
+        try:
+            existing = await self._list_existing(view, namespace, request)
+        except CloudlessError as error:  # A repeated request must still get its stored answer.
+            existing = error
+        return await self._restore(request, context, lambda view: self._decide_data_rollback(view, request, existing))
 
     async def DeleteReleases(self, request: pb.DeleteReleasesRequest, context: Any) -> pb.DeleteReleasesResponse:
         namespace = parse_namespace(request.namespace)
@@ -88,28 +112,93 @@ class ReleaseHandlers:
         written = await self._access.write(request.options, content, decide, context, allow_low_space=True)
         return pb.DeleteReleasesResponse(header=self._access.header(written.revision), **written.answer)
 
+    async def _restore(
+        self, request: pb.RestoreReleaseRequest, context: Any, decide: Callable[[View], WriteDecision]
+    ) -> pb.RestoreReleaseResponse:
+        if request.dry_run:
+            answer = decide(await self._access.read_view(ReadOptions(), context)).answer
+            return pb.RestoreReleaseResponse(header=self._access.header(), **answer)
+        written = await self._access.write(request.options, serialize_request(request), decide, context)
+        return pb.RestoreReleaseResponse(header=self._access.header(written.revision), **written.answer)
+
     def _decide_rollback(self, view: View, namespace: str, request: pb.RestoreReleaseRequest) -> WriteDecision:
-        require_not_handed_back(view, namespace)
         project = _get_project(view, namespace, request.if_newest_number)
         options = RollbackOptions(
             number=request.number, run_jobs=request.run_jobs, synced_folders=frozenset(request.synced_folders)
         )
+        plan, change = self._plan(view, project, options, request)
+        response = _build_response(view, project, plan, dry_run=request.dry_run)
+        if plan.history is not None:
+            response["notes"] += tuple(suggest_data_rollback(view, plan.history.project, plan.target.number))
+        return WriteDecision(change if change.keys() else None, response)
+
+    def _decide_data_rollback(
+        self, view: View, request: pb.RestoreReleaseRequest, existing: Existing | CloudlessError
+    ) -> WriteDecision:
+        namespace, now_ms = _parse_request(request), self._access.clock.wall_ms()
+        require_level(view, "rollbacks with data", feature_gates.SAFE_DEFAULTS)
+        project = _get_project(view, namespace, request.if_newest_number)
+        active = find_active_rollback(project)
+        if active is not None and request.number not in (0, active.target_number):
+            raise Conflict(
+                f"the data of release {active.target_number} is being restored at the moment",
+                hint="wait until `cloudless compose history` shows the result",
+            )
+        target_number, release = select_point(view, project, active.target_number if active else request.number)
+        rollback = active or DataRollback(
+            order=self._access.ids.new(),
+            target_number=target_number,
+            point_number=release.number,
+            replaced_number=project.releases[-1].number,
+            created_by=current_actor(),
+            run_jobs=request.run_jobs,
+            synced_folders=tuple(request.synced_folders),
+        )
+        plan = self._plan(view, project, build_options(rollback, get_point(release)), request)[0]
+        change = None
+        if active is None:
+            if isinstance(existing, CloudlessError):
+                raise existing
+            require_stored(view, namespace, release, existing)
+            change, rollback = start_rollback(view, project, rollback, plan, now_ms)
+            message = f"restore release {target_number} with the restore point of release {release.number}"
+            change = with_puts(change, self._access.event("VolumeRevertRequested", f"namespace/{namespace}", message))
+        response = _build_response(view, project, plan, dry_run=request.dry_run)
+        response["notes"] += tuple(list_data_notes(view, project, release))
+        return WriteDecision(change, _add_data(view, namespace, response, rollback, get_point(release), now_ms))
+
+    def _plan(
+        self, view: View, project: ComposeProjectRecord, options: RollbackOptions, request: pb.RestoreReleaseRequest
+    ) -> tuple[RollbackPlan, Change]:
+        """Return the plan and the transaction of a rollback that the caller may make and has confirmed."""
+        require_not_handed_back(view, project.namespace)
         plan = plan_rollback(
             view, project, options, current_actor(), self._access.clock.wall_ms(), self._access.ids.new
         )
         authorize_updates(view, list(plan.updates.values()))
-        change = build_rollback(self._access.event, view, namespace, plan, may_see)
+        change = build_rollback(self._access.event, view, project.namespace, plan, may_see)
         unaccepted = [text for text in plan.volume_changes if text not in request.accepted_volume_changes]
         if unaccepted and not request.dry_run:
             raise Conflict(
                 f"the rollback to release {plan.target.number} needs a confirmation: {'; '.join(unaccepted)}",
                 hint="run the rollback again and confirm the volume changes; no volume is deleted",
             )
-        response = _build_response(project, plan)
-        if request.dry_run:  # The response to a write is stored, so it must not contain the values of variables.
-            response["risks"] = plan.risks
-            response["fields"] = _list_restored_fields(view, namespace, plan)
-        return WriteDecision(change if change.keys() else None, response)
+        return plan, change
+
+    async def _list_existing(self, view: View, namespace: str, request: pb.RestoreReleaseRequest) -> Existing:
+        release = select_point(view, _get_project(view, namespace, 0), request.number)[1]
+        groups = list_point_groups(view, namespace, get_point(release))
+        for group in groups:
+            require_snapshot_disk(view, group)
+        return await list_existing(AgentStandbyStorage(view, self._context.dialer), groups)
+
+
+def _parse_request(request: pb.RestoreReleaseRequest) -> str:
+    """Return the namespace of a valid request."""
+    namespace = parse_namespace(request.namespace)
+    if request.number < 0:
+        raise InvalidSpec([FieldViolation("number", "must be a release number, or 0 for the default release")])
+    return namespace
 
 
 def parse_namespace(namespace: str) -> str:
@@ -133,6 +222,22 @@ def _get_project(view: View, namespace: str, if_newest_number: int) -> ComposePr
     return project
 
 
+def _to_release_message(view: View, namespace: str, release: ReleaseSummary) -> objects_pb2.ReleaseSummary:
+    """A point that can no longer be restored has no `snapshot_id`. The baseline is of no use to clients."""
+    if (point := release.restore_point) is not None:
+        snapshot_id = point.snapshot_id if is_recorded(view, namespace, point) else ""
+        release = replace(release, restore_point=replace(point, snapshot_id=snapshot_id, baseline=None))
+    return codec.to_message(release, objects_pb2.ReleaseSummary)
+
+
+def _to_warning_message(warning: DataWarning | None) -> pb.DataWarning | None:
+    if warning is None:
+        return None
+    return pb.DataWarning(
+        number=warning.number, target_number=warning.target_number, message=warning.message, fix=warning.fix
+    )
+
+
 def _list_restored_fields(view: View, namespace: str, plan: RollbackPlan) -> list[pb.RestoredField]:
     deployed = list_services(view, namespace)
     records = (as_started(update.record) for name, update in plan.updates.items() if name in deployed)
@@ -143,9 +248,30 @@ def _list_restored_fields(view: View, namespace: str, plan: RollbackPlan) -> lis
     ]
 
 
-def _build_response(project: ComposeProjectRecord, plan: RollbackPlan) -> dict[str, Any]:
+def _add_data(
+    view: View, namespace: str, response: dict[str, Any], rollback: DataRollback, point: RestorePoint, now_ms: int
+) -> dict[str, Any]:
+    mounting = (record.name for record in list_mounting(view, namespace, point.volumes))
+    stopped, services = {*rollback.workloads, *mounting}, list_services(view, namespace)
+    running = (name for name in services if any(task.active for task in tasks_of(view, namespace, name)))
+    data = {
+        "order": rollback.order,
+        "point_number": rollback.point_number,
+        "volumes": point.volumes,
+        "captured_at_ms": point.captured_at_ms,
+        "set_aside_s": max(0, now_ms - point.captured_at_ms) // 1000,
+        "stopped_services": [get_service_name(services[name]) for name in running if name in stopped],
+    }
+    folder_changes = [change for change in response["folder_changes"] if change["name"] not in point.volumes]
+    return {**response, "data": data, "folder_changes": folder_changes}
+
+
+def _build_response(view: View, project: ComposeProjectRecord, plan: RollbackPlan, *, dry_run: bool) -> dict[str, Any]:
     records = (update.record for update in plan.updates.values() if not update.record.deleted_at_ms)
+    # The response to a write is stored, so it must not contain the values of variables.
+    details = {"risks": plan.risks, "fields": _list_restored_fields(view, project.namespace, plan)} if dry_run else {}
     return {
+        **details,
         "restored_number": plan.target.number,
         "replaced_number": project.releases[-1].number,
         "number": plan.history.newest.number if plan.history is not None else 0,

@@ -1,4 +1,4 @@
-"""Handlers that list the undo snapshots of a protected volume and store requests to revert to them."""
+"""Handlers that list the undo snapshots of a volume and store requests to revert to them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.volumes.volumes import check_volume_revision, parse_volume_ref, to_volume_message
-from cloudless.coordinator.standbys.storage_interface import Disk
+from cloudless.coordinator.standbys.snapshot_calls import list_existing
 from cloudless.core.standbys import undo_snapshots
 from cloudless.core.standbys.groups import VolumeGroup
 from cloudless.core.state import View
@@ -33,8 +33,9 @@ class UndoHandlers:
         self, request: pb.ListUndoSnapshotsRequest, context: Any
     ) -> pb.ListUndoSnapshotsResponse:
         namespace, name = parse_volume_ref(request)
-        group = undo_snapshots.get_snapshot_group(await self._access.read_view(request.read, context), namespace, name)
-        snapshots = undo_snapshots.list_usable_snapshots(group, name, await self._list_existing(group))
+        view = await self._access.read_view(request.read, context)
+        group = undo_snapshots.get_snapshot_group(view, namespace, name)
+        snapshots = undo_snapshots.list_usable_snapshots(view, group, name, await self._list_existing(group))
         messages = [codec.to_message(snapshot, objects_pb2.UndoSnapshot) for snapshot in snapshots]
         return pb.ListUndoSnapshotsResponse(header=self._access.header(), snapshots=messages)
 
@@ -69,7 +70,7 @@ class UndoHandlers:
         namespace, name = parse_volume_ref(request)
         check_volume_revision(view, namespace, name, request)
         group, order = undo_snapshots.get_snapshot_group(view, namespace, name), self._access.ids.new()
-        snapshot = undo_snapshots.get_usable_snapshot(group, name, request.number, existing)
+        snapshot = undo_snapshots.get_usable_snapshot(view, group, name, request.number, existing)
         change = undo_snapshots.plan_revert(view, group, snapshot, order, self._access.clock.wall_ms())
         message = f"revert to snapshot {snapshot.number}, which was taken before {snapshot.label}"
         event = self._access.event("VolumeRevertRequested", f"volume/{namespace}/{name}", message)
@@ -81,6 +82,4 @@ class UndoHandlers:
         return WriteDecision(with_puts(change, event), answer)
 
     async def _list_existing(self, group: VolumeGroup) -> undo_snapshots.Existing:
-        storage = AgentStandbyStorage(self._access.view, self._dialer)
-        snapshots = await storage.list_snapshots(Disk(group.node_id, group.agent_id))
-        return {(snapshot.volume_id, snapshot.id) for snapshot in snapshots}
+        return await list_existing(AgentStandbyStorage(self._access.view, self._dialer), [group])

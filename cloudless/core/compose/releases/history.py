@@ -14,6 +14,7 @@ from cloudless.core.artifacts.kept_releases import RELEASES_MAX
 from cloudless.core.compose.names import NAME_ANNOTATION
 from cloudless.core.compose.releases.auto_rollback.setup import build_auto_rollback
 from cloudless.core.compose.releases.expired_pages import plan_page_deletions
+from cloudless.core.compose.releases.restore_points.selection import plan_restore_point, record_start
 from cloudless.core.compose.releases.services import (
     Services,
     as_started,
@@ -26,6 +27,7 @@ from cloudless.core.compose.releases.status import evaluate_release, interrupt
 from cloudless.core.model import (
     AutoRollbackState,
     ComposeProjectRecord,
+    PointState,
     ReleaseKind,
     ReleaseRecord,
     ReleaseSource,
@@ -38,6 +40,7 @@ from cloudless.core.plan import Change, PutRecord, merge_changes
 from cloudless.core.registry_images.rollbacks import reject_pulls
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.state.releases import find_project, find_reverted, get_failed_workload
+from cloudless.core.state.restore_points import find_point
 from cloudless.core.tasks.task_template import same_task_template
 from cloudless.errors import Conflict
 
@@ -149,8 +152,13 @@ def require_no_later_release(view: View, namespace: str, number: int) -> None:
 
 
 def _ends_failure(view: View, namespace: str, applied: Collection[str]) -> bool:
-    """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back."""
-    project = find_project(view, namespace)
+    """Return whether an unchanged `up` shows that the user has reverted the change that was rolled back.
+
+    It also repeats a restore point whose failure blocks the newest release.
+    """
+    project, point = find_project(view, namespace), find_point(view, namespace)
+    if point is not None and point.is_required and point.state is PointState.FAILED:
+        return True
     if (failed := find_reverted(project)) is None:
         has_failed = project is not None and project.releases[-1].status is ReleaseStatus.FAILED
         return has_failed and any(_is_undone(view, namespace, name) for name in applied)
@@ -182,12 +190,12 @@ def add_release(
     if earlier:
         evaluated = evaluate_release(view, namespace, earlier[-1], summary.created_at_ms)
         earlier[-1] = interrupt(evaluated, f"release {number} replaced it before all services were ready")
-        earlier[-1] = _drop_wait_notes(earlier[-1])
+        earlier[-1] = record_start(view, namespace, _drop_wait_notes(earlier[-1]))
     if project.name not in ("", name) and not list_services(view, namespace):
         earlier = []  # A different project now uses the namespace.
     if summary.kind is ReleaseKind.DEPLOYMENT:
         rollback = build_auto_rollback(view, namespace, services, earlier, summary.created_at_ms, removed_orphans)
-        summary = replace(summary, auto_rollback=rollback)
+        summary = replace(summary, auto_rollback=rollback, restore_point=plan_restore_point(view, namespace, services))
     if summary.kind is ReleaseKind.ROLLBACK:
         replaced = (*list_services(view, namespace).values(), *_list_newest_services(view, namespace).values())
         project = reject_pulls(project, replaced, services, number)
@@ -218,6 +226,7 @@ def _is_same_restart(previous: ReleaseSummary, added: ReleaseSummary) -> bool:
         (previous.kind, previous.status, previous.created_by) == (added.kind, added.status, added.created_by)
         and abs(added.created_at_ms - previous.created_at_ms) < RESTART_WINDOW_MS
         and all(change.fields and change.service not in services for change in previous.changes)
+        and not (previous.restore_point or added.restore_point)
         and all("image" in field for change in previous.changes for field in change.fields)
         and (added.auto_rollback is None or added.auto_rollback.target_number != previous.number)
     )

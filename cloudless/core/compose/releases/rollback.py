@@ -64,7 +64,8 @@ class RollbackOptions:
     """`number` is the release to restore, or 0 for the default. See `VersionSelector` for `synced_folders`.
 
     `substitutes` replaces services of the release, where None omits a service. It is set only by an automatic rollback,
-    which also avoids running the services in `jobs` again.
+    which also avoids running the services in `jobs` again. `point_number` is the release whose restore point is
+    restored in the same transaction, or 0.
     """
 
     number: int = 0
@@ -72,6 +73,7 @@ class RollbackOptions:
     synced_folders: Collection[str] = ()
     jobs: Collection[str] = ()
     substitutes: Mapping[str, WorkloadRecord | None] | None = None
+    point_number: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,8 +133,9 @@ def plan_rollback(
         restored_number=target.number,
         changes=changes,
         source=target.source,
+        restored_point_number=options.point_number,
     )
-    is_current = not changes and target.number in (newest.number, newest.restored_number)
+    is_current = not (changes or options.point_number) and target.number in (newest.number, newest.restored_number)
     switches = (plan_rollback_switch(view, record, now_ms) for record in restored.values())
     return RollbackPlan(
         target=target,
@@ -145,10 +148,12 @@ def plan_rollback(
         folder_changes=tuple(selector.folder_changes.values()),
         notes=(
             *(() if is_current else _warn_about_failure(target)),
-            *_list_notes(deployed, updates, skipped_jobs, selector),
+            *_list_notes(deployed, updates, () if options.point_number else skipped_jobs, selector),
             *describe_unrestored_images(deployed, restored),
         ),
-        risks=tuple(risk for record in restored.values() for risk in describe_engine_rollback(view, record)),
+        risks=tuple(risk for record in restored.values() for risk in describe_engine_rollback(view, record))
+        if not options.point_number
+        else (),
     )
 
 

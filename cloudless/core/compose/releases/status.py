@@ -27,7 +27,7 @@ REASON_LENGTH_MAX = 600
 def plan_status_update(view: View, project: ComposeProjectRecord, evaluated: ReleaseSummary) -> Change | None:
     """Return the change that stores a new summary of the newest release, or None if at most its reason differs."""
     newest = project.releases[-1]
-    if (evaluated.status, evaluated.auto_rollback) == (newest.status, newest.auto_rollback):
+    if all(getattr(evaluated, name) == getattr(newest, name) for name in ("status", "auto_rollback", "restore_point")):
         return None
     key = keys.project(project.namespace)
     return Change(

@@ -26,9 +26,8 @@ class PointState(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PointBaseline(Evolving):
-    """The store revision at which no client of the data was running, and the `access_mark` of each running task."""
+    """The `access_mark` of each task by task ID, at a moment when no client of the data was running."""
 
-    revision: int = 0
     access_marks: Mapping[str, str] = field(default_factory=dict)
 
 

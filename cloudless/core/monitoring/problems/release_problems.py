@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Sequence
 
+from cloudless.core.compose.releases.restore_points.data_warnings import find_data_warning
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.model import (
     AutoRollback,
@@ -31,6 +32,7 @@ from cloudless.core.state.releases import (
     is_compose_service,
     list_projects,
 )
+from cloudless.core.state.restore_points import find_active_rollback
 from cloudless.core.tasks.task_template import same_task_template
 
 FAILED, ROLLED_BACK = "failed", "rolled-back"
@@ -67,6 +69,8 @@ def _find_release_problem(view: View, project: ComposeProjectRecord) -> ClusterP
     outcome, reason = _describe_outcome(view, project, failed, affected)
     diagnosis = _suggest_diagnosis(view, project, failed, affected, is_restored=reason == ROLLED_BACK)
     fix, actions = _suggest_fix(project, affected[0], diagnosis, may_roll_back=failed is newest and reason == FAILED)
+    if warning := find_data_warning(view, project):
+        outcome, fix, actions = f"{outcome}; {warning.message}", f"{warning.fix} {fix}", [warning.action, *actions]
     return build_problem(
         "release-failed",
         f"{namespace}/{failed.number}",
@@ -101,7 +105,8 @@ def _describe_outcome(
     notes = () if is_overridden else rollback.notes  # They explain why the cluster had not rolled back.
     cause = "; ".join((failed.reason, *notes))
     if failed is not newest:
-        outcome = f" and was rolled back to release {newest.restored_number}: {cause}"
+        with_data = ", together with its data" if newest.restored_point_number else ""
+        outcome = f" and was rolled back to release {newest.restored_number}{with_data}: {cause}"
         if newest.status is ReleaseStatus.FAILED:
             return f"{outcome}; the rollback has failed too: {newest.reason}", FAILED
         return outcome, ROLLED_BACK
@@ -157,7 +162,7 @@ def _suggest_fix(
 ) -> tuple[str, list[ProblemAction]]:
     fix, undo = f"Run {diagnosis} to find the cause. Then deploy a corrected version", build_rollback_action(service)
     rollback = project.releases[-1].auto_rollback or AutoRollback(state=AutoRollbackState.SKIPPED)
-    if may_roll_back and rollback.state is AutoRollbackState.WAITING:
+    if may_roll_back and rollback.state is AutoRollbackState.WAITING and not find_active_rollback(project):
         return f"{fix}. If no data is being migrated, run {undo} to stop waiting.", [diagnosis, undo]
     is_safe = rollback.state is AutoRollbackState.SKIPPED and not rollback.is_partial
     if may_roll_back and is_safe and len(project.releases) > 1:

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 
 from cloudless.core import keys
 from cloudless.core.model import (
@@ -32,7 +33,11 @@ from cloudless.core.orchestration.per_node_planner import count_desired_tasks
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.runs.status import find_last_result, find_pre_deploy_error, read_history
 from cloudless.core.orchestration.start_order.failed_hooks import find_blocking_hook
-from cloudless.core.orchestration.start_order.required_snapshots import describe_snapshot_failure, requires_snapshot
+from cloudless.core.orchestration.start_order.required_snapshots import (
+    describe_point_failure,
+    describe_snapshot_failure,
+    requires_snapshot,
+)
 from cloudless.core.orchestration.task_inventory import Occupant, Slot, TaskInventory, build_task_inventory
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
@@ -81,6 +86,8 @@ def needs_snapshot(view: View, record: WorkloadRecord) -> bool:
 
 
 def find_snapshot_error(view: View, record: WorkloadRecord) -> str:
+    if error := describe_point_failure(view, record, partial(_has_started, view, record)):
+        return error
     return describe_snapshot_failure(view, record.namespace) if needs_snapshot(view, record) else ""
 
 

@@ -6,11 +6,14 @@ the error in the volume and retries. The error acts as a failed start condition,
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
-from cloudless.core.model import StartCondition, WorkloadRecord
+from cloudless.core.model import PointState, StartCondition, WorkloadRecord
 from cloudless.core.orchestration.runs.status import needs_pre_deploy
 from cloudless.core.state.cluster_view import View
-from cloudless.core.state.releases import is_rollback
+from cloudless.core.state.releases import is_compose_service, is_rollback
+from cloudless.core.state.restore_points import find_point
 from cloudless.core.volumes.claims import list_stored_volumes
 
 
@@ -32,6 +35,19 @@ def describe_snapshot_failure(view: View, namespace: str) -> str:
                 "fix the cause and deploy again, or set `rollout.requireSnapshot` to false to start without a snapshot"
             )
     return ""
+
+
+def describe_point_failure(view: View, record: WorkloadRecord, has_started: Callable[[], bool]) -> str:
+    """Return why no service of a release may be updated, or "". After a failed refresh, rollouts have started."""
+    point = find_point(view, record.namespace)
+    if point is None or point.state is not PointState.FAILED or not point.is_required:
+        return ""
+    if not is_compose_service(record) or (record.name not in point.workloads and has_started()):
+        return ""
+    return (
+        f"the restore point has failed: {point.error}; fix the cause and deploy again, or set "
+        "`x-cloudless: {rollout: {requireSnapshot: false}}` to start without one"
+    )
 
 
 def _is_migration(view: View, record: WorkloadRecord) -> bool:

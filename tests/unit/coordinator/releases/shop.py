@@ -12,6 +12,7 @@ from functools import partial
 from types import SimpleNamespace
 
 from cloudless import __version__
+from cloudless.coordinator.agents.heartbeats import HeartbeatTable
 from cloudless.coordinator.api.releases.handlers import ReleaseHandlers
 from cloudless.coordinator.api.rollouts.handlers import RolloutHandlers
 from cloudless.coordinator.api.secrets.configs import ConfigHandlers
@@ -19,6 +20,7 @@ from cloudless.coordinator.api.secrets.service import SecretHandlers
 from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.controllers.compose_projects import ComposeProjectController
 from cloudless.coordinator.controllers.garbage_collector import GarbageCollector
+from cloudless.coordinator.controllers.standbys import StandbyController
 from cloudless.coordinator.controllers.workload_scheduler import WorkloadScheduler
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import find_artifact
@@ -45,6 +47,7 @@ from tests.harness.virtual_time import running
 from tests.unit.coordinator.identity.serving import CLUSTER_ID, context
 from tests.unit.coordinator.identity.serving import serving as serving_identity
 from tests.unit.coordinator.leading import CLOCK
+from tests.unit.coordinator.releases.memory_disk import MemoryDisk
 
 SETTLE_S = 40
 AFTER_MIGRATION = [{"workload": "migrate", "condition": "COMPLETED"}]
@@ -71,7 +74,8 @@ class Shop:
         self.cluster, access = service.cluster, service.access
         self.workloads, self.rollouts = WorkloadHandlers(access), RolloutHandlers(access)
         self.secrets, self.configs = SecretHandlers(access, service.issuer), ConfigHandlers(access)
-        self.releases = ReleaseHandlers(SimpleNamespace(access=access))
+        self.releases = ReleaseHandlers(SimpleNamespace(access=access, dialer=None))
+        self.disk = MemoryDisk()
         self.access = access
         self.started = []
         self.checked = []
@@ -207,9 +211,9 @@ class Shop:
 
 
 @asynccontextmanager
-async def run_shop(directory):
+async def run_shop(directory, build_shop=Shop):
     async with serving_identity(directory) as service:
-        shop, cluster = Shop(service), service.cluster
+        shop, cluster = build_shop(service), service.cluster
         await shop.set_level(level_of(__version__))
         service.access.clock = CLOCK  # The leader compares the timestamps of workloads with its own clock.
         await cluster.put(keys.node_info("n1"), build_node("n1", agent_id="a1"))
@@ -218,5 +222,6 @@ async def run_shop(directory):
         await shop.push("v1")
         controllers = (WorkloadScheduler, GarbageCollector, partial(ComposeProjectController, ids=service.access.ids))
         loops = (controller(cluster.replica, CLOCK).run(1, cluster.committer) for controller in controllers)
-        async with running(*loops, shop.run_node()):
+        standbys = StandbyController(cluster.replica, HeartbeatTable(CLOCK), shop.disk, CLOCK)
+        async with running(*loops, standbys.run(1, cluster.committer), shop.run_node()):
             yield shop

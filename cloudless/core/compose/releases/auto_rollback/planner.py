@@ -16,6 +16,9 @@ from cloudless.core.compose.releases.auto_rollback.data_safety import (
 )
 from cloudless.core.compose.releases.auto_rollback.failures import FailureAnalysis
 from cloudless.core.compose.releases.auto_rollback.selection import select_exceptions, select_folders
+from cloudless.core.compose.releases.restore_points.rollback_requests import start_rollback
+from cloudless.core.compose.releases.restore_points.selection import record_start
+from cloudless.core.compose.releases.restore_points.write_evidence import find_obstacle, give_up_baseline, record_writes
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.service_state import Failure, ServiceState, observe_services
 from cloudless.core.compose.releases.services import as_started, map_released, stays_stopped
@@ -24,15 +27,17 @@ from cloudless.core.model import (
     AutoRollback,
     AutoRollbackState,
     ComposeProjectRecord,
+    DataRollback,
     ReleaseStatus,
     ReleaseSummary,
+    RestorePoint,
 )
 from cloudless.core.orchestration.task_transactions import build_task_id, newest_by_slot
-from cloudless.core.plan import Precondition
+from cloudless.core.plan import Change, Precondition
 from cloudless.core.state.cluster_view import View, record_unchanged
 from cloudless.core.text.control_characters import escape_controls
 from cloudless.core.text.folder_names import describe_volume_name
-from cloudless.errors import UserError
+from cloudless.errors import Conflict, UserError
 
 ACTOR = "cluster"
 GUARDED_SLOTS_MAX = 8
@@ -42,11 +47,15 @@ _State = AutoRollbackState
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The new summary of the release. If `plan` is set, it includes that summary and requires `preconditions`."""
+    """The new summary of the release. If `plan` is set, it includes that summary and requires `preconditions`.
+
+    `data_rollback` also includes the summary, and starts the rollback of code and data.
+    """
 
     summary: ReleaseSummary
     plan: RollbackPlan | None = None
     preconditions: tuple[Precondition, ...] = ()
+    data_rollback: Change | None = None
 
 
 def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, new_uid: Callable[[], str]) -> Decision:
@@ -54,6 +63,7 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     summary, rollback = evaluate_release(view, project.namespace, stored, now_ms), _get_rollback(stored)
     if summary.status is ReleaseStatus.HEALTHY:
         return Decision(enter_state(summary, _State.UNNEEDED))
+    summary = record_writes(view, project, summary)
     if view.cluster is not None and view.cluster.recovering:  # The volumes may be older or newer than the release.
         return Decision(enter_state(summary, _State.SKIPPED, ["the cluster was restored during the release"]))
     states = observe_services(view, project.namespace, summary.number, now_ms)
@@ -76,9 +86,16 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     affected = (state for state in changed if not (triggers and state.record.name in paused))
     if waits := [wait for state in affected if (wait := explain_wait(state, target, now_ms))]:
         return Decision(enter_state(summary, _State.WAITING, waits))
+    summary = _assess_data(view, project, summary)
     if not triggers:
         note = f"the `failure_action` of {states[failed].service} is not `rollback`"
         return Decision(enter_state(summary, _State.SKIPPED, [note]))
+    point = summary.restore_point
+    if point is not None and point.has_started and point.baseline is not None:
+        try:
+            return _start_data_rollback(view, project, summary, paused, now_ms, new_uid)
+        except UserError as error:
+            summary = give_up_baseline(summary, error.message)
     try:
         decision = _plan_restoration(view, project, summary, paused, states, now_ms, new_uid)
     except UserError as error:
@@ -86,8 +103,62 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     return replace(decision, preconditions=tuple(_require_same_tasks(view, changed)))
 
 
+def plan_lossless_rollback(
+    view: View, project: ComposeProjectRecord, now_ms: int, new_uid: Callable[[], str]
+) -> RollbackPlan:
+    """Plan the rollback that accompanies the data of the newest release's point. Raises NotFound or Conflict."""
+    summary = project.releases[-1]
+    rollback = _get_rollback(summary)
+    inherited = tuple(protection for protection in rollback.protections if protection.number != summary.number)
+    summary = replace(summary, auto_rollback=replace(rollback, protections=inherited))
+    states = observe_services(view, project.namespace, summary.number, now_ms)
+    if intervention := _find_intervention(states, rollback):
+        raise Conflict(intervention)
+    decision = _plan_restoration(view, project, summary, [], states, now_ms, new_uid, summary.restore_point)
+    result = _get_rollback(decision.summary)
+    if decision.plan is None or result.is_partial:
+        raise Conflict(result.notes[0])
+    return decision.plan
+
+
+def _assess_data(view: View, project: ComposeProjectRecord, summary: ReleaseSummary) -> ReleaseSummary:
+    """Record whether a failed release may have changed data, and why that cannot be reverted automatically."""
+    summary = record_start(view, project.namespace, summary)
+    point = summary.restore_point
+    if point is None or not point.has_started or point.baseline is not None:
+        return summary
+    return give_up_baseline(summary, point.obstacle or find_obstacle(view, project))
+
+
+def _start_data_rollback(
+    view: View,
+    project: ComposeProjectRecord,
+    summary: ReleaseSummary,
+    paused: list[str],
+    now_ms: int,
+    new_uid: Callable[[], str],
+) -> Decision:
+    """Raises NotFound or Conflict if code and data cannot both be restored completely."""
+    if paused:
+        raise Conflict(f"the `failure_action` of {paused[0]} is not `rollback`")
+    summary = enter_state(summary, _State.WAITING, ["the cluster is restoring the data from before the release"])
+    project = replace(project, releases=(*project.releases[:-1], summary))
+    request = DataRollback(
+        order=new_uid(),
+        target_number=_get_rollback(summary).target_number,
+        point_number=summary.number,
+        replaced_number=summary.number,
+        created_by=ACTOR,
+        is_automatic=True,
+    )
+    plan = plan_lossless_rollback(view, project, now_ms, new_uid)
+    return Decision(summary, data_rollback=start_rollback(view, project, request, plan, now_ms)[0])
+
+
 def enter_state(summary: ReleaseSummary, state: AutoRollbackState, notes: Iterable[str] = ()) -> ReleaseSummary:
     rollback = replace(_get_rollback(summary), state=state, notes=tuple(map(escape_controls, notes)))
+    if state is _State.BLOCKED and summary.restore_point is not None and summary.restore_point.baseline is not None:
+        summary = give_up_baseline(summary, "the rollback was blocked")
     return replace(summary, auto_rollback=rollback)
 
 
@@ -129,8 +200,9 @@ def _plan_restoration(
     states: Mapping[str, ServiceState],
     now_ms: int,
     new_uid: Callable[[], str],
+    point: RestorePoint | None = None,
 ) -> Decision:
-    """Raises NotFound or Conflict if the target cannot be restored at the moment."""
+    """Raises NotFound or Conflict if the target cannot be restored at the moment. `point` is restored with it."""
     rollback = _get_rollback(summary)
     exceptions = select_exceptions(view, project, rollback, states, paused)
     jobs = [name for name, state in states.items() if state.is_job]
@@ -139,6 +211,7 @@ def _plan_restoration(
         synced_folders=select_folders(view, project.namespace, rollback, exceptions),
         jobs=jobs,
         substitutes={name: record for name, (record, _) in exceptions.items()},
+        point_number=summary.number if point is not None else 0,
     )
     plan = plan_rollback(view, project, options, ACTOR, now_ms, new_uid)
     notes = [note for _, note in exceptions.values() if note]
@@ -148,7 +221,7 @@ def _plan_restoration(
         if folder.name not in options.synced_folders
     ]
     summary = replace(summary, auto_rollback=replace(rollback, is_partial=bool(notes)))
-    if plan.history is None or not plan.changes:
+    if plan.history is None or not (plan.changes or point):
         notes = notes or [f"the services already match release {rollback.target_number}"]
         return Decision(enter_state(summary, _State.SKIPPED, notes))
     summary = enter_state(summary, _State.DONE, [*notes, *plan.notes])
