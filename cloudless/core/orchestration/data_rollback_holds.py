@@ -9,6 +9,7 @@ from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import DataRollbackPhase, WorkloadRecord
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project
+from cloudless.core.state.restore_points import has_baseline
 from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
 _HOLDING_PHASES = (DataRollbackPhase.DRAINING, DataRollbackPhase.STOPPING, DataRollbackPhase.STARTING)
@@ -18,7 +19,10 @@ def describe_rollback_hold(view: View, record: WorkloadRecord) -> Wait:
     """Return why a workload must have no task, or "". A failed version stops at once, before it can become ready."""
     project = find_project(view, record.namespace)
     request = project.data_rollback if project is not None else None
-    if request is None or not (request.phase in _HOLDING_PHASES or (request.is_automatic and request.is_active)):
+    if project is None or request is None:
+        return NO_WAIT
+    has_failed = request.is_automatic and request.replaced_number == project.releases[-1].number
+    if request.phase not in _HOLDING_PHASES and not (has_failed and has_baseline(view, record.namespace)):
         return NO_WAIT
     is_new_command = ONE_OFF_ANNOTATION in record.annotations and not view.tasks_of(record.namespace, record.name)
     if record.name not in request.workloads and not is_new_command:

@@ -69,10 +69,10 @@ def add_displaced(record: VolumeRecord, template: UndoSnapshot) -> tuple[VolumeR
 def plan_expiry(view: View, volume: StoredVolume, now_ms: int) -> Change | None:
     """Drop the failed data that has expired, and the copies on a disk that is filling up."""
     record, node = volume.record, view.nodes.get(volume.record.node_id)
-    if node is None or find_switch(record):
+    if node is None or node.info is None or find_switch(record):
         return None
     dropped = [snapshot for snapshot in record.undo_snapshots if 0 < snapshot.expires_at_ms <= now_ms]
-    if shortages := [entry for entry in node.conditions if entry.kind in (DISK_PRESSURE, INODE_PRESSURE)]:
+    if shortages := [entry for entry in node.info.conditions if entry.kind in (DISK_PRESSURE, INODE_PRESSURE)]:
         is_full = not all(shortage.warning for shortage in shortages)
         pinned_ids = list_pinned_ids(view, record.namespace, only_undecided=is_full)
         dropped += _list_copies(record.undo_snapshots, pinned_ids)

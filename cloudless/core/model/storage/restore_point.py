@@ -39,7 +39,8 @@ class RestorePoint(Evolving):
     - `omitted` lists the volumes that have no database and were too large to copy. They are not in `volumes`.
     - `host_paths` lists the writable host paths and network drives, which no point contains.
     - `error` is the reason for the state FAILED.
-    - `baseline` is set while an automatic revert may still be lossless. `obstacle` is why it no longer is.
+    - `baseline` is set while an automatic revert may still be lossless. `obstacle` is why it no longer is. Both are set
+      between a canceled automatic revert and the rollback of the code.
     - `has_started` means that a task of one of the `workloads` has started, which is recorded if the release fails or
       is replaced.
     """

@@ -79,11 +79,10 @@ class DataShop(Shop):
 
     def _build_report(self, task):
         report, earlier, env = super()._build_report(task), task.observed, task.desired.spec.env
-        if task.wanted and task.desired.workload != "db":
+        if task.wanted and task.desired.workload not in ("db", "cache"):
             writer = f"{'migrate' if task.desired.run else task.desired.workload}:{env['V']}"
-            contents = [
-                self.disk.contents.setdefault(record.id, []) for record in list_records(self.view, VolumeRecord)
-            ]
+            ids = (record.id for record in list_records(self.view, VolumeRecord) if record.name != "cache")
+            contents = [self.disk.contents.setdefault(volume_id, []) for volume_id in ids]
             self.seen.append((writer, sorted({write for content in contents for write in content})))
             for content in contents:
                 content.append(writer)

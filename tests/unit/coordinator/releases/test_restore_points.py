@@ -18,7 +18,7 @@ from tests.unit.coordinator.releases.data_shop import app, database, migration, 
 from tests.unit.coordinator.releases.shop import mount
 
 COMMAND = "`cloudless rollback -p shop --with-data --to 1`"
-PUBLISHED = {"ports": [{"name": "http", "containerPort": 80, "published": 8080}]}
+PUBLISHED = {"ports": [{"name": "http", "containerPort": 80, "publish": 8080}]}
 
 
 @virtually

@@ -63,12 +63,15 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
     summary, rollback = evaluate_release(view, project.namespace, stored, now_ms), _get_rollback(stored)
     if summary.status is ReleaseStatus.HEALTHY:
         return Decision(enter_state(summary, _State.UNNEEDED))
-    summary = record_writes(view, project, summary)
     if view.cluster is not None and view.cluster.recovering:  # The volumes may be older or newer than the release.
         return Decision(enter_state(summary, _State.SKIPPED, ["the cluster was restored during the release"]))
     states = observe_services(view, project.namespace, summary.number, now_ms)
     if intervention := _find_intervention(states, rollback):
         return Decision(enter_state(summary, _State.SKIPPED, [intervention]))
+    if (point := stored.restore_point) is not None and point.baseline is not None and point.obstacle:
+        # The rollback with data has stopped the failed tasks, and then found that it could lose a write.
+        return _restore_code(view, project, give_up_baseline(stored, point.obstacle), [], states, now_ms, new_uid)
+    summary = record_writes(view, project, summary)
     changed = [states[name] for name in rollback.workloads]
     target = map_released(view, project.namespace, rollback.target_number)
     protections = update_protections(rollback.protections, changed, target, summary.number)
@@ -96,10 +99,23 @@ def plan_auto_rollback(view: View, project: ComposeProjectRecord, now_ms: int, n
             return _start_data_rollback(view, project, summary, paused, now_ms, new_uid)
         except UserError as error:
             summary = give_up_baseline(summary, error.message)
+    return _restore_code(view, project, summary, paused, states, now_ms, new_uid)
+
+
+def _restore_code(
+    view: View,
+    project: ComposeProjectRecord,
+    summary: ReleaseSummary,
+    paused: list[str],
+    states: Mapping[str, ServiceState],
+    now_ms: int,
+    new_uid: Callable[[], str],
+) -> Decision:
     try:
         decision = _plan_restoration(view, project, summary, paused, states, now_ms, new_uid)
     except UserError as error:
         return Decision(enter_state(summary, _State.BLOCKED, [error.message]))
+    changed = (states[name] for name in _get_rollback(summary).workloads)
     return replace(decision, preconditions=tuple(_require_same_tasks(view, changed)))
 
 

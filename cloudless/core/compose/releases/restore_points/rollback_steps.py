@@ -19,7 +19,7 @@ from cloudless.core.compose.releases.restore_points.rollback_requests import (
     get_release,
     write_project,
 )
-from cloudless.core.compose.releases.restore_points.write_evidence import find_obstacle, give_up_baseline
+from cloudless.core.compose.releases.restore_points.write_evidence import find_obstacle
 from cloudless.core.compose.releases.rollback import RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import list_awaited_jobs, list_services
 from cloudless.core.model import (
@@ -110,10 +110,11 @@ def plan_rollback_step(
 
 
 def abort_rollback(view: View, project: ComposeProjectRecord, error: str) -> Change:
-    """End the request and its switches. An automatic rollback then restores only the code."""
+    """End the request and its switches. An automatic rollback holds the failed version until the code is restored."""
     request, releases = _get_request(project), project.releases
     if request.is_automatic:
-        releases = tuple(give_up_baseline(r, error) if r.number == request.point_number else r for r in releases)
+        point = replace(_get_point(project), obstacle=error)
+        releases = tuple(replace(r, restore_point=point) if r.number == request.point_number else r for r in releases)
     failed = replace(project, releases=releases, data_rollback=replace(request, phase=_Phase.FAILED, message=error))
     change = write_project(view, failed, f"the data in namespace {project.namespace} was not restored: {error}")
     active = (volume for group in _list_groups(view, project) for volume in group.volumes if find_switch(volume.record))
