@@ -1,4 +1,4 @@
-"""A shop whose node stores the volumes. Each task of an application writes `NAME:VERSION` to its data when it starts."""
+"""A shop whose node stores the volumes. Each application writes `NAME:VERSION` to its data when it starts."""
 
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -7,7 +7,7 @@ from tests.unit.coordinator.leading import CLOCK
 
 
 class MemoryDisk:
-    """Implements the part of `StandbyStorage` that copies need. `large` has the names of volumes that may be omitted."""
+    """Implements the part of `StandbyStorage` that copies need. `large` names the volumes that may be omitted."""
 
     def __init__(self):
         self.directories = {}

@@ -95,7 +95,8 @@ async def test_no_volume_is_restored_if_one_copy_is_missing(tmp_path):
         shop.disk.copies.popitem()
         await CLOCK.sleep(30)
         assert "volume content cannot be restored" in shop.project.data_rollback.message
-        assert "migrate:2" in shop.read("db") and "migrate:2" in shop.read()
+        assert "migrate:2" in shop.read("db")
+        assert "migrate:2" in shop.read()
         assert shop.started == []
         with pytest.raises(Conflict, match="no volume is restored"):
             await shop.roll_back_data()

@@ -72,8 +72,10 @@ async def test_data_that_others_can_write_to_is_left_to_the_user(tmp_path, other
         assert shop.list_statuses() == ROLLED_BACK
         assert "web:2" in shop.read()
         warning, (problem,) = await shop.get_warning(), find_release_problems(shop.view, lambda _: True)
-        assert obstacle in warning.message and warning.message in problem.message
-        assert COMMAND in warning.fix and COMMAND in problem.fix
+        assert obstacle in warning.message
+        assert warning.message in problem.message
+        assert COMMAND in warning.fix
+        assert COMMAND in problem.fix
 
 
 @virtually
@@ -134,7 +136,8 @@ async def test_a_release_with_a_registry_image_does_not_start_without_its_point(
         await shop.up(app(version=2), *([] if free_copies else [app("worker", 2, claim="", networks=["other"])]))
         assert shop.list_statuses() == ROLLED_BACK
         assert sorted(shop.started) == ["web"] * (1 + free_copies) + ["worker"]
-        assert "the disk is full" in get_release(shop, 2).reason and "requireSnapshot" in get_release(shop, 2).reason
+        assert "the disk is full" in get_release(shop, 2).reason
+        assert "requireSnapshot" in get_release(shop, 2).reason
         await shop.up(app(version=2, rollout={"requireSnapshot": False}))
         assert map_versions(shop)["web"] == 2
 
@@ -169,7 +172,8 @@ async def test_a_release_that_replaces_a_waiting_release_takes_over_its_point(tm
         await shop.up(app(version=2, mode="crash"), wait_s=1)
         await shop.up(app("worker", claim="", networks=["other"]), wait_s=90)
         assert get_release(shop, 3).restore_point.workloads == ("web",)
-        assert "web:2" not in shop.read() and map_versions(shop) == {"web": 1}
+        assert "web:2" not in shop.read()
+        assert map_versions(shop) == {"web": 1}
 
 
 @pytest.mark.parametrize(("size_bytes", "count"), [(1000, 3), (10**9, 1)])
