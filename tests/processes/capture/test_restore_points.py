@@ -2,9 +2,10 @@
 
 import asyncio
 import os
+import shutil
 import sqlite3
 import subprocess
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -19,12 +20,12 @@ from cloudless.agent.standbys.copies.store import CopyStore
 from cloudless.agent.standbys.pool.loader import PoolLoader
 from cloudless.agent.standbys.snapshots.store import SnapshotStore
 from cloudless.agent.state.folder_sync import SyncState, read_sync_state, sync_folder
-from cloudless.agent.state.volumes import VolumeStore, volume_path
+from cloudless.agent.state.volumes import RESTORE_POINTS, VolumeStore, volume_path
 from cloudless.core.model import HeldVolume, RestartCondition, RestartPolicy, Volume
 from cloudless.errors import BackupError, Conflict, InsufficientDiskSpace, NotFound, TemporaryError
 from cloudless.rpc.v1 import agent_snapshot_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
-from tests.processes.capture.node import running_node
+from tests.processes.capture.node import mounted_filesystem, running_node
 from tests.unit.adapters.volume_backups.tree_sync_fixtures import wait_for_clock_tick
 from tests.unit.agent.folder_sync_fixtures import CONTENTS, index_of, read
 from tests.waiting import DEADLINE_S, until
@@ -120,6 +121,16 @@ async def finish(responses):
 async def agent(tmp_path):
     async with running_node(tmp_path / "agent") as node:
         yield Agent(node)
+
+
+@contextmanager
+def mount_image(image, mount_point):
+    subprocess.run(["mount", "--mkdir", "-o", "loop", image, mount_point], check=True)
+    try:
+        yield mount_point
+    finally:
+        subprocess.run(["umount", "--lazy", mount_point], check=True)
+        image.unlink()
 
 
 def sync_release(data, files, since_ms):
@@ -233,6 +244,25 @@ async def test_a_writer_that_cannot_be_frozen_is_copied_when_it_pauses(agent, mo
     assert (agent.get_content("v1@s1") / "file").read_text() == "new"
 
 
+@pytest.mark.root
+async def test_a_published_copy_is_on_the_disk(tmp_path):
+    """A copy of the disk's image is what a power cut would leave."""
+    with mounted_filesystem(tmp_path, "ext4", 64) as disk:
+        async with running_node(disk / "agent") as node:
+            agent = Agent(node)
+            source = await agent.create("v1")
+            (source / "directory").mkdir()
+            (source / "directory/link").symlink_to("../file")
+            await agent.copy("s1", "v1")
+            (source / "file").write_text("new")
+            (source / "directory/added").write_bytes(os.urandom(1 << 20))
+            await agent.copy("s2", "v1", base_id="s1")
+            image = shutil.copy(tmp_path / "disk.img", tmp_path / "after-power-cut.img")
+            with mount_image(image, tmp_path / "rebooted") as rebooted:
+                assert os.listdir(rebooted / "agent" / RESTORE_POINTS) == ["v1@s2"]
+                assert not find_difference(source, rebooted / "agent" / RESTORE_POINTS / "v1@s2/volume")
+
+
 async def test_an_interrupted_update_has_no_name_and_is_continued(agent, monkeypatch):
     await agent.create("v1")
     await agent.copy("s1", "v1")
@@ -318,7 +348,7 @@ async def test_a_database_that_a_task_has_open_is_found(node, monkeypatch):
 @pytest.mark.root
 async def test_a_crash_looping_writer_does_not_prevent_a_copy(node):
     agent, restart = Agent(node), RestartPolicy(condition=RestartCondition.ALWAYS, backoff_s=0.01)
-    node.runner.assign(node.build("for n in $(seq 3000); do echo >>/mnt/log; done; exit 1", restart=restart))
+    node.runner.assign(node.build("for n in $(seq 3000); do echo >>/mnt/log; done; exit 1", restart_policy=restart))
     await until((node.data / "log").exists)
     for number in range(1, 6):
         await agent.copy(f"s{number}", "data", base_id=f"s{number - 1}")
