@@ -254,6 +254,7 @@ class Components:
             inspect_claim=partial(inspect_claim, settings.data_dir),
             trash=self.trash,
             logs=self.logs,
+            observes_progress=True,
         )
         self.runner: TaskRunner = self._task_components.runner
 

@@ -62,7 +62,8 @@ async def no_fault() -> str:
 class TaskComponents:
     """Builds `runner` and `volume_deleter`. Create it inside the event loop.
 
-    `find_fault` returns the reason why no task can start now, or "" if tasks can start.
+    `find_fault` returns the reason why no task can start now, or "" if tasks can start. `observes_progress` requires
+    executors whose tasks are real processes.
     """
 
     def __init__(
@@ -85,6 +86,8 @@ class TaskComponents:
         inspect_claim: InspectClaim = skip_inspection,
         trash: VolumeTrash | None = None,
         logs: LogHooks | None = None,
+        *,
+        observes_progress: bool = False,
     ) -> None:
         self._settings, self._limits, self._clock = settings, limits, clock
         self._reports, self._volumes, self._mounts = reports, volumes, mounts
@@ -116,6 +119,7 @@ class TaskComponents:
         self._blockers = self._build_blockers(drives, find_fault)
         self._starter = self._build_starter(logins, resolve)
         self._build_probes()
+        self._build_progress_watch(is_enabled=observes_progress)
         self.runner: TaskRunner = self._build_runner()
 
     def _build_blockers(self, drives: DriveMonitor | None, find_fault: Callable[[], Awaitable[str]]) -> StartBlockers:
@@ -179,6 +183,8 @@ class TaskComponents:
             self._background.spawn,
             self._discovery.before_ready,
         )
+
+    def _build_progress_watch(self, *, is_enabled: bool) -> None:
         self._progress = ProgressWatch(
             self._clock,
             self._tasks,
@@ -187,6 +193,7 @@ class TaskComponents:
             self._list_declared_paths,
             self._background.spawn,
             lambda task_id: self.runner.report_again(task_id),
+            is_enabled=is_enabled,
         )
         self._probes.is_migrating = self._progress.is_working
 

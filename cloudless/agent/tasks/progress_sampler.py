@@ -57,7 +57,7 @@ class ProgressSampler:
     async def follow(self) -> AsyncGenerator[TaskProgress, None]:
         """Yield the progress after each sample."""
         task = self._task
-        is_server = bool(task.desired.step or task.desired.spec.ports)
+        is_server = bool(task.desired.step or task.desired.is_awaited_job or task.desired.spec.ports)
         tracker = ProgressTracker(task.attempt_started_s, self._clock.monotonic_s(), is_server=is_server)
         while True:
             await self._await_end_of_check()

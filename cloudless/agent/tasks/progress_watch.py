@@ -1,7 +1,7 @@
 """Report whether the tasks that may be migrating data are making progress.
 
-Only pre-deploy steps and tasks that have never been ready are observed. Most tasks are ready before the first sample,
-so the code that takes the samples is loaded on demand.
+Only pre-deploy steps, awaited jobs and tasks that have never been ready are observed. Most tasks are ready before the
+first sample, so the code that takes the samples is loaded on demand.
 """
 
 from __future__ import annotations
@@ -28,11 +28,6 @@ class _Watch:
     loop: asyncio.Task[None] | None = None
 
 
-def may_be_migrating(task: LocalTask) -> bool:
-    is_starting = not (task.ready or task.down_since_ms)
-    return task.state is TaskState.RUNNING and task.wanted and (is_starting or task.desired.step > 0)
-
-
 class ProgressWatch:
     """Observes the attempts that may be migrating. `on_change` receives the ID of a task that needs a new report."""
 
@@ -45,7 +40,10 @@ class ProgressWatch:
         list_declared_paths: Callable[[LocalTask], Collection[str]],
         spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         on_change: Callable[[str], None],
+        *,
+        is_enabled: bool,
     ) -> None:
+        self._is_enabled = is_enabled
         self._clock = clock
         self._tasks = tasks
         self._data_dir = data_dir
@@ -58,7 +56,7 @@ class ProgressWatch:
     def find(self, task: LocalTask) -> TaskProgress:
         watch = self._watches.get(task.id)
         if watch is None:
-            return TaskProgress.MEASURING if may_be_migrating(task) else TaskProgress.NONE
+            return TaskProgress.MEASURING if self._may_be_migrating(task) else TaskProgress.NONE
         return watch.progress
 
     def is_working(self, task: LocalTask) -> bool:
@@ -69,11 +67,11 @@ class ProgressWatch:
         watch = self._watches.get(task.id)
         if watch is not None and (watch.attempt != task.attempt or task.state is not TaskState.RUNNING):
             self.forget(task.id)
-        elif watch is not None and watch.loop is not None and not may_be_migrating(task):
+        elif watch is not None and watch.loop is not None and not self._may_be_migrating(task):
             self.forget(task.id)
             if task.ready and watch.progress.is_working:
                 self._watches[task.id] = _Watch(task.attempt, TaskProgress.FINISHED)
-        if may_be_migrating(task) and task.id not in self._watches:
+        if self._may_be_migrating(task) and task.id not in self._watches:
             watch = self._watches[task.id] = _Watch(task.attempt)
             watch.loop = self._spawn(self._run(task.id, watch))
 
@@ -81,6 +79,11 @@ class ProgressWatch:
         watch = self._watches.pop(task_id, None)
         if watch is not None and watch.loop is not None:
             watch.loop.cancel()
+
+    def _may_be_migrating(self, task: LocalTask) -> bool:
+        is_starting = not (task.ready or task.down_since_ms)
+        is_running = task.state is TaskState.RUNNING and task.wanted
+        return self._is_enabled and is_running and (is_starting or task.desired.step > 0 or task.desired.is_awaited_job)
 
     async def _run(self, task_id: str, watch: _Watch) -> None:
         await self._clock.sleep(FIRST_SAMPLE_S)

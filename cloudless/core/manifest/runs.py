@@ -31,12 +31,16 @@ def _read_validated(fields: Fields, name: str, validate: Callable[[str], object]
     return " ".join(text.split())
 
 
+def note_step_timeout(fields: Fields) -> dict[str, object]:
+    return {"has_explicit_timeout": fields.peek("timeout") is not None}
+
+
 def check_step(step: PreDeployStep, fields: Fields, earlier: list[PreDeployStep]) -> PreDeployStep:
     if not (step.command or step.args or step.image):
         fields.problems.add(fields.path, "must set `command`, `args` or `image`")
     if step.image and (error := find_image_name_error(step.image)):
         fields.problems.add(fields.at("image"), error)
-    return replace(step, has_explicit_timeout=fields.peek("timeout") is not None and step.timeout_s == STEP_TIMEOUT_S)
+    return replace(step, has_explicit_timeout=step.has_explicit_timeout and step.timeout_s == STEP_TIMEOUT_S)
 
 
 def check_runs(spec: WorkloadSpec, fields: Fields) -> None:

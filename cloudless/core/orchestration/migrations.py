@@ -8,11 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from cloudless.core.model import PointState, TaskProgress, TaskState, WorkloadRecord
+from cloudless.core.model import PointState, StartCondition, TaskProgress, TaskState, WorkloadRecord
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.task_inventory import Occupant, tasks_of
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.state.releases import find_project, find_release, is_compose_service
+
+
+def is_awaited_job(view: View, record: WorkloadRecord) -> bool:
+    """Return whether a Compose service must complete before others start, which is usual for a migration."""
+    if not is_compose_service(record) or record.spec.schedule:
+        return False
+    dependencies = (dependency for other in _list_related(view, record) for dependency in other.spec.after)
+    return any(entry.workload == record.name and entry.condition is StartCondition.COMPLETED for entry in dependencies)
 
 
 def get_progress(task: Task) -> TaskProgress:

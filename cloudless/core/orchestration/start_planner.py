@@ -14,6 +14,7 @@ from cloudless.core.model import TaskState
 from cloudless.core.model.node_condition import DISK_PRESSURE
 from cloudless.core.orchestration import disk_reclaim
 from cloudless.core.orchestration.groups.group_placement import GroupPlacement, plan_group_placement
+from cloudless.core.orchestration.migrations import is_awaited_job
 from cloudless.core.orchestration.node_downtime import REMOVED_S
 from cloudless.core.orchestration.placement_requests import build_placement_request
 from cloudless.core.orchestration.pressure_rules import (
@@ -116,6 +117,7 @@ class StartPlanner(StopPlanner):
                     overlapped_task_id=start_request.overlapped_task_id,
                     required_pages=list_required_pages(self.view, self.workload.record, template.generation),
                     awaited_pages=list_awaited_pages(self.view, self.workload.record, template.generation),
+                    is_awaited_job=is_awaited_job(self.view, self.workload.record),
                 )
                 times_ms = find_folder_times(
                     self.view, self.workload.record, template.generation, template.spec.volumes

@@ -84,6 +84,7 @@ def create_task(
     overlapped_task_id: str = "",
     required_pages: tuple[Route, ...] = (),
     awaited_pages: tuple[Route, ...] = (),
+    is_awaited_job: bool = False,
 ) -> Change:
     """Return the change that starts a task."""
     record = workload.record
@@ -103,6 +104,7 @@ def create_task(
         overlapped_task_id=overlapped_task_id,
         required_pages=required_pages,
         awaited_pages=awaited_pages,
+        is_awaited_job=is_awaited_job,
     )
     key = keys.task_desired(task_id)
     return Change(

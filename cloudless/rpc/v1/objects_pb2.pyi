@@ -5885,6 +5885,7 @@ class TaskDesired(_message.Message):
     DISCARDS_CONTAINER_FIELD_NUMBER: _builtins.int
     NEXT_NODE_ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
+    IS_AWAITED_JOB_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     namespace: _builtins.str
     workload: _builtins.str
@@ -5937,6 +5938,8 @@ class TaskDesired(_message.Message):
     """The node that downloads the task's image before the task stops and is replaced there."""
     step: _builtins.int
     """The position of the pre-deploy step that the task executes, or 0."""
+    is_awaited_job: _builtins.bool
+    """Whether other Compose services wait until the task has completed."""
     @_builtins.property
     def spec(self) -> Global___TaskSpec: ...
     @_builtins.property
@@ -6021,10 +6024,11 @@ class TaskDesired(_message.Message):
         discards_container: _builtins.bool = ...,
         next_node_id: _builtins.str = ...,
         step: _builtins.int = ...,
+        is_awaited_job: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["baseline_request", b"baseline_request", "fence", b"fence", "prefetch", b"prefetch", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "awaited_pages", b"awaited_pages", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "step", b"step", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "awaited_pages", b"awaited_pages", "baseline_request", b"baseline_request", "created_at_ms", b"created_at_ms", "desired", b"desired", "discards_container", b"discards_container", "discards_writable_layer", b"discards_writable_layer", "fence", b"fence", "folder_times_ms", b"folder_times_ms", "given_up", b"given_up", "hostname", b"hostname", "id", b"id", "is_awaited_job", b"is_awaited_job", "keeps_image_volumes", b"keeps_image_volumes", "marks_generated_files", b"marks_generated_files", "marks_preexisting_changes", b"marks_preexisting_changes", "namespace", b"namespace", "next_node_id", b"next_node_id", "node_id", b"node_id", "overlapped_task_id", b"overlapped_task_id", "owner_task_id", b"owner_task_id", "prefetch", b"prefetch", "protected_volume_ids", b"protected_volume_ids", "reason", b"reason", "reason_code", b"reason_code", "required_pages", b"required_pages", "restart_attempt", b"restart_attempt", "resumes", b"resumes", "reuses_container", b"reuses_container", "reverted_folder_digests", b"reverted_folder_digests", "run", b"run", "slot", b"slot", "spec", b"spec", "step", b"step", "stopped_at_ms", b"stopped_at_ms", "successor_id", b"successor_id", "task_generation", b"task_generation", "term", b"term", "traceparent", b"traceparent", "volume_ids", b"volume_ids", "workload", b"workload", "workload_uid", b"workload_uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

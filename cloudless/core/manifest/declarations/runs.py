@@ -89,6 +89,7 @@ _STEP = Record(
             default_label="5 minutes without [progress](releases.md#long-migrations)",
         ),
     ),
+    prepare=runs.note_step_timeout,
 )
 
 RUNS = (
