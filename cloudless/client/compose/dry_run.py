@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes
@@ -10,10 +10,12 @@ from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.deployment.validation import build_placeholders
+from cloudless.client.compose.manifest_text import dump_manifests
 from cloudless.client.compose.migration.stored_record import was_handed_back
 from cloudless.client.compose.migration.takeover.choice import announce_takeover
-from cloudless.client.compose.pending_uploads import list_differences
+from cloudless.client.compose.pending_uploads import Difference, list_differences
 from cloudless.client.compose.project_resources import list_outdated, read_values
+from cloudless.client.compose.releases.restore_points import report_planned_point
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.compose.safeguards.deployment_confirmation import explain_conflicts, report_effects
 from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
@@ -22,10 +24,12 @@ from cloudless.client.compose.start_first_advice import suggest_start_first
 from cloudless.client.progress import report, warn
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
+from cloudless.core.compose.plan.manifests import Manifest
 from cloudless.core.compose.plan.steps import RestartReason, UpPlan
 from cloudless.core.compose.plan.up import list_deferred, list_orphans, plan_up
 from cloudless.core.compose.safeguards.table import Violation, list_risks, list_violations
 from cloudless.errors import Conflict
+from cloudless.rpc.v1.compose_pb2 import PlanRestorePointRequest
 from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
 MAY_CHANGE = "may change"
@@ -79,6 +83,8 @@ def dry_run_deployment(
         prepared.conversion, planned, plan_up(prepared.desired, prepared.cluster.observed, updated=updated), MAY_CHANGE
     )
     suggest_start_first(invocation.client, invocation.namespace, planned)
+    if not port_conflict and any(workload.action != "unchanged" for workload in planned):
+        report_planned_point(invocation.client, _build_point_request(prepared, placeholders, differences))
     return (
         [
             *port_steps,
@@ -88,6 +94,22 @@ def dry_run_deployment(
         ],
         planned,
         port_conflict,
+    )
+
+
+def _build_point_request(
+    prepared: PreparedProject, placeholders: Mapping[str, Manifest], differences: Sequence[Difference]
+) -> PlanRestorePointRequest:
+    manifests = strip_missing_references(prepared.conversion, prepared.cluster.inventory) | placeholders
+
+    def list_workloads(image_source: str) -> list[str]:
+        selected = (difference for difference in differences if difference.image_source == image_source)
+        return [manifests[service]["metadata"]["name"] for difference in selected for service in difference.services]
+
+    return PlanRestorePointRequest(
+        manifest=dump_manifests(manifests.values()),
+        built_workloads=list_workloads("local"),
+        pulled_workloads=list_workloads("registry"),
     )
 
 

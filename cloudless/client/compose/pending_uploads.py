@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import Literal
 
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
@@ -36,12 +37,13 @@ from cloudless.errors import Denied, Unavailable, UserError
 class Difference:
     """A pending upload and the services that it affects.
 
-    If `is_certain` is false, the cluster may already have the same content.
+    If `is_certain` is false, the cluster may already have the same content. `image_source` is set for an image.
     """
 
     description: str
     services: frozenset[str]
     is_certain: bool = True
+    image_source: Literal["", "local", "registry"] = ""
 
 
 def list_differences(client: Client, prepared: PreparedProject, values: Values) -> list[Difference]:
@@ -66,13 +68,20 @@ def _compare_images(prepared: PreparedProject, ids: Mapping[str, str]) -> Iterat
     for image in built:
         users = _find_dependent_services(prepared.conversion, "image", image)
         reason = " again, because no node has it" if prepared.cluster.inventory.is_image_lost(image) else ""
-        yield Difference(f"image {image} would be built{reason}", users, is_certain=normalize_image(image) not in ids)
+        yield Difference(
+            f"image {image} would be built{reason}",
+            users,
+            is_certain=normalize_image(image) not in ids,
+            image_source="local",
+        )
     pushed = list_images_to_push(prepared.conversion, prepared.cluster.inventory, built)
     warn_about_unavailable_images(prepared.conversion, prepared.cluster.inventory, {*built, *pushed})
     for image in pushed:
         if (name := normalize_image(image)) not in ids or ids[name] != inspect_local_image(name).id:
             yield Difference(
-                f"image {image} would be pushed", _find_dependent_services(prepared.conversion, "image", image)
+                f"image {image} would be pushed",
+                _find_dependent_services(prepared.conversion, "image", image),
+                image_source="local",
             )
         elif prepared.cluster.inventory.is_image_unavailable(image):
             yield Difference(f"image {image} would be pushed again, because no reachable node has it", frozenset())
@@ -97,7 +106,9 @@ def _compare_registry_images(client: Client, prepared: PreparedProject) -> Itera
         report(f"note: cannot check for a newer image of {message}")
     for service, manifest in pulling.items():
         if manifest["metadata"]["name"] in response.outdated_workloads:
-            yield Difference(f"a newer image of {service} would be pulled", frozenset({service}))
+            yield Difference(
+                f"a newer image of {service} would be pulled", frozenset({service}), image_source="registry"
+            )
 
 
 def _compare_folders(

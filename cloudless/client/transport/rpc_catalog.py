@@ -90,6 +90,7 @@ FINISH_UPGRADE: Method[cluster_pb2.FinishUpgradeRequest, cluster_pb2.FinishUpgra
 FREE_PORTS: Method[cluster_pb2.FreePortsRequest, cluster_pb2.FreePortsResponse] = Method("ClusterService/FreePorts", "cluster", attempt_s=25.0)
 PLAN_COMPOSE: Method[compose_pb2.PlanComposeRequest, compose_pb2.PlanComposeResponse] = Method("ComposeService/PlanCompose", "compose", attempt_s=20.0)
 CHECK_DATABASES: Method[database_check_pb2.CheckDatabasesRequest, database_check_pb2.CheckDatabasesResponse] = Method("ComposeService/CheckDatabases", "compose", attempt_s=25.0)
+PLAN_RESTORE_POINT: Method[compose_pb2.PlanRestorePointRequest, compose_pb2.PlanRestorePointResponse] = Method("ComposeService/PlanRestorePoint", "compose", attempt_s=25.0)
 SEARCH_VOLUMES: Method[database_check_pb2.SearchVolumesRequest, database_check_pb2.SearchVolumesResponse] = Method("ComposeService/SearchVolumes", "compose", attempt_s=25.0)
 START_DATA_UPGRADES: Method[database_check_pb2.StartDataUpgradesRequest, database_check_pb2.StartDataUpgradesResponse] = Method("ComposeService/StartDataUpgrades", "compose", attempt_s=25.0)
 CONTINUE_DATA_UPGRADE: Method[database_check_pb2.ContinueDataUpgradeRequest, database_check_pb2.ContinueDataUpgradeResponse] = Method("ComposeService/ContinueDataUpgrade", "compose")

@@ -44,6 +44,7 @@ from cloudless.coordinator.api.compose_deploy.removal import ComposeRemovalHandl
 from cloudless.coordinator.api.compose_plan.data_upgrades import DataUpgradeHandlers
 from cloudless.coordinator.api.compose_plan.database_changes import DatabaseCheckHandler
 from cloudless.coordinator.api.compose_plan.handler import ComposePlanHandler
+from cloudless.coordinator.api.compose_plan.restore_point import RestorePointHandler
 from cloudless.coordinator.api.compose_plan.volume_search import VolumeSearchHandler
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.identity.ci_credentials import CiCredentialHandlers
@@ -230,6 +231,7 @@ class HandlerTable:
                 ComposeDeployHandler(context, workloads),
                 ComposeRemovalHandler(context),
                 DatabaseCheckHandler(context),
+                RestorePointHandler(context, workloads),
                 VolumeSearchHandler(context),
                 DataUpgradeHandlers(context),
             ),

@@ -211,6 +211,11 @@ class WorkloadHandlers:
         items = [_to_manifest_change(view, item) for item in validated]
         return plan_manifests(view, items, self._access.clock.wall_ms(), skip_waits=skip_waits)
 
+    def predict_records(self, view: View, manifests: Manifests) -> list[WorkloadRecord]:
+        """Return the record that each manifest's workload would have after an apply."""
+        validated, _ = self._validate(view, manifests, redacts=is_viewer())
+        return [_to_manifest_change(view, item).change.record for item in validated]
+
     async def _parse_manifests(self, request: pb.PlanWorkloadRequest | pb.ApplyWorkloadRequest) -> Manifests:
         return await read_once(self._read_manifests, request.manifest, current_actor())
 

@@ -28,6 +28,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.ClusterService/ListNamespaces": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ComposeService/PlanCompose": "FIELD_OR_ALL",
     "cloudless.rpc.v1.ComposeService/CheckDatabases": "MANIFEST",
+    "cloudless.rpc.v1.ComposeService/PlanRestorePoint": "MANIFEST",
     "cloudless.rpc.v1.ComposeService/SearchVolumes": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.ComposeService/StartDataUpgrades": "MANIFEST",
     "cloudless.rpc.v1.ComposeService/ContinueDataUpgrade": "FIELD_OR_DEFAULT",

@@ -106,6 +106,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.ClusterService/ProbeTrialPorts": Rule(machines=(Role.COORDINATOR,), early=True),
     "cloudless.rpc.v1.ComposeService/PlanCompose": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ComposeService/CheckDatabases": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.ComposeService/PlanRestorePoint": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ComposeService/SearchVolumes": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ComposeService/StartDataUpgrades": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.ComposeService/ContinueDataUpgrade": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),

@@ -162,6 +162,68 @@ class PlanComposeResponse(_message.Message):
 Global___PlanComposeResponse: _TypeAlias = PlanComposeResponse  # noqa: Y015
 
 @_typing.final
+class PlanRestorePointRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MANIFEST_FIELD_NUMBER: _builtins.int
+    BUILT_WORKLOADS_FIELD_NUMBER: _builtins.int
+    PULLED_WORKLOADS_FIELD_NUMBER: _builtins.int
+    manifest: _builtins.str
+    """The manifests of services of one project. See ApplyWorkloadRequest.manifest."""
+    @_builtins.property
+    def built_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The workloads whose image has yet to be built or pushed, and may therefore change."""
+
+    @_builtins.property
+    def pulled_workloads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The workloads that would get a newer image from a registry."""
+
+    def __init__(
+        self,
+        *,
+        manifest: _builtins.str = ...,
+        built_workloads: _abc.Iterable[_builtins.str] | None = ...,
+        pulled_workloads: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built_workloads", b"built_workloads", "manifest", b"manifest", "pulled_workloads", b"pulled_workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlanRestorePointRequest: _TypeAlias = PlanRestorePointRequest  # noqa: Y015
+
+@_typing.final
+class PlanRestorePointResponse(_message.Message):
+    """Both descriptions are empty if the release needs no restore point."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NOTE_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
+    note: _builtins.str
+    """Names the volumes that the point would contain, and those that it would leave out."""
+    warning: _builtins.str
+    """Says why the point cannot be created."""
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+        note: _builtins.str = ...,
+        warning: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "note", b"note", "warning", b"warning"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlanRestorePointResponse: _TypeAlias = PlanRestorePointResponse  # noqa: Y015
+
+@_typing.final
 class ComposeProblem(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -1313,6 +1313,7 @@ class PlannedWorkload(_message.Message):
     INTERRUPTION_REASON_FIELD_NUMBER: _builtins.int
     INTERRUPTED_FIELD_NUMBER: _builtins.int
     STOP_FIRST_VOLUMES_FIELD_NUMBER: _builtins.int
+    RESTORE_POINT_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     name: _builtins.str
     action: _builtins.str
@@ -1325,6 +1326,8 @@ class PlannedWorkload(_message.Message):
     """Why a Compose service is unavailable while its tasks are replaced, or "" if it stays available."""
     interrupted: _builtins.bool
     """Whether the plan replaces the tasks of a service that has an `interruption_reason`."""
+    restore_point: _builtins.str
+    """Describes the restore point that the release would get. It is set on one workload, and not by PlanWorkload."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedField]: ...
     @_builtins.property
@@ -1374,10 +1377,11 @@ class PlannedWorkload(_message.Message):
         interruption_reason: _builtins.str = ...,
         interrupted: _builtins.bool = ...,
         stop_first_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        restore_point: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "interrupted", b"interrupted", "interruption_reason", b"interruption_reason", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "revision", b"revision", "starts", b"starts", "stop_first_volumes", b"stop_first_volumes", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "changes_template", b"changes_template", "fields", b"fields", "interrupted", b"interrupted", "interruption_reason", b"interruption_reason", "kept_defaults", b"kept_defaults", "name", b"name", "namespace", b"namespace", "overwritten_edits", b"overwritten_edits", "restore_point", b"restore_point", "revision", b"revision", "starts", b"starts", "stop_first_volumes", b"stop_first_volumes", "stops", b"stops", "unplaced", b"unplaced", "waiting", b"waiting", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,7 +29,7 @@ export function workloadPlan(plan = {}, { title = plan.name, action = plan.actio
   return h("div", { class: "change-card", "data-plan": title },
     h("div", { class: "change-heading" }, h("h3", {}, title), badge(...(ACTIONS[kind] ?? [kind, "idle"]))),
     rows.length ? fieldTable(title, rows, kind === "create") : null,
-    noticeList([...describeTasks(plan), ...notes], "note"),
+    noticeList([...describeTasks(plan), ...notes, describePoint(plan)], "note"),
     noticeList([
       plan.interrupted && `The service is unavailable during the update, because ${plan.interruptionReason}.`,
       ...describeOverwrittenEdits(plan), ...describeScheduling(plan), ...(plan.warnings ?? []),
@@ -109,6 +109,10 @@ function describeTasks({ changesTemplate, starts = [], stops = [], waiting = [] 
   const summary = steps.filter(Boolean).join(", and ");
   if (changesTemplate) return [`All tasks will be replaced.${summary ? ` In the first step, ${summary}.` : ""}`];
   return [summary && `${summary}.`, ...waiting.map((reason) => `Waiting: ${reason}`)];
+}
+
+function describePoint({ restorePoint }) {
+  return restorePoint && `${restorePoint[0].toUpperCase()}${restorePoint.slice(1)}.`;
 }
 
 function describeStep(tasks, verb) {

@@ -22,7 +22,7 @@ const REPLACEMENTS = [
 ];
 
 export function replaceCommands(message) {
-  return message.replace(/(run )?`cloudless ([^`]+)`/g, (original, verb, command) => {
+  return message.replace("add `--with-data`", "choose “Restore the data too”").replace(/(run )?`cloudless ([^`]+)`/g, (original, verb, command) => {
     const replacement = REPLACEMENTS.find(([pattern]) => pattern.test(command))?.[1];
     return replacement ? `${verb ? "use " : ""}${replacement}` : original;
   });

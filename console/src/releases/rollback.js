@@ -65,9 +65,11 @@ async function planRollback(context, { namespace, number, newest, withData }) {
   };
 }
 
+// The data comes from the point of the first later release that may have changed it. `releases` has the newest first.
 function dataOffer(context, namespace, { restoredNumber: number, replacedNumber: newest }, releases) {
-  const hasLaterPoint = releases.some((release) => Number(release.number) > Number(number) && hasPoint(release));
-  if (!hasLaterPoint || !context.access.may(DATA_ROLLBACK_OPERATION, namespace)) return null;
+  const later = releases.filter((release) => Number(release.number) > Number(number));
+  const migration = later.findLast(({ restorePoint }, index) => restorePoint && (restorePoint.hasStarted || !index));
+  if (!migration || !hasPoint(migration) || !context.access.may(DATA_ROLLBACK_OPERATION, namespace)) return null;
   const open = () => openRollback(context, { namespace, number, newest, withData: true });
   return buttonRow(button("Restore the data too", open));
 }

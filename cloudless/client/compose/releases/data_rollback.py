@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.client.compose.releases.history import format_selection
-from cloudless.client.compose.releases.restore_points import describe_volumes
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.progress import report
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_duration
+from cloudless.core.text.restore_points import describe_volumes
 from cloudless.errors import Conflict, RolloutFailed, WaitTimeout
 from cloudless.rpc.v1 import objects_pb2 as pb
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest, ListReleasesResponse, RestoredData, RestoreReleaseResponse

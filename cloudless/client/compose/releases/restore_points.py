@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from contextlib import suppress
 
-from cloudless.core.text.folder_names import describe_volume_name
-from cloudless.errors import Conflict
+from cloudless.client.operations.workloads.risks import CHECK_TIMEOUT_S
+from cloudless.client.progress import report, warn
+from cloudless.client.transport.rpc_catalog import PLAN_RESTORE_POINT
+from cloudless.client.transport.sync_client import Client
+from cloudless.core.text.restore_points import SKIP_SETTING, describe_volumes
+from cloudless.errors import Conflict, MethodNotAllowed
 from cloudless.rpc.v1 import objects_pb2 as pb
+from cloudless.rpc.v1.compose_pb2 import PlanRestorePointRequest
 from cloudless.rpc.v1.release_pb2 import DataWarning
-
-SKIP_SETTING = "`x-cloudless: {rollout: {requireSnapshot: false}}`"
 
 
 def has_point(release: pb.ReleaseSummary) -> bool:
@@ -36,9 +39,14 @@ def describe_point(release: pb.ReleaseSummary) -> str:
     )
 
 
-def describe_volumes(names: Iterable[str]) -> str:
-    described = [describe_volume_name(name) for name in names]
-    return f"{'volume' if len(described) == 1 else 'volumes'} {', '.join(described)}"
+def report_planned_point(client: Client, request: PlanRestorePointRequest) -> None:
+    """Report the point that a release would get. Coordinators of version 0.14 create none."""
+    with suppress(MethodNotAllowed):
+        response = client.call(PLAN_RESTORE_POINT, request, timeout_s=CHECK_TIMEOUT_S)
+        if response.note:
+            report(f"note: {response.note}")
+        if response.warning:
+            warn(response.warning)
 
 
 def describe_warning(warning: DataWarning) -> str:

@@ -107,6 +107,9 @@ class Deployment:
         else:
             self.problems += _find_placeholders(desired, self._applied)
 
+    def list_applied(self) -> list[WorkloadRecord]:
+        return list(self._applied.values())
+
     def list_risks(self) -> list[str]:
         return list(map(str, list_risks(self.facts)))
 

@@ -22,6 +22,7 @@ from cloudless.coordinator.api.compose_deploy.project_store import (
 from cloudless.coordinator.api.compose_plan.fact_collection import collect_facts, query_nodes
 from cloudless.coordinator.api.compose_plan.observation import observe_namespace
 from cloudless.coordinator.api.compose_plan.response import PROBLEMS_MAX, add_services, finish_response
+from cloudless.coordinator.api.compose_plan.restore_point import add_restore_point
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
 from cloudless.coordinator.api.releases.handlers import parse_namespace
@@ -202,6 +203,7 @@ class ComposeDeployHandler:
         for plan in plans.values():
             plan.ClearField("overwritten_edits")
             plan.overwritten_edits.extend(edits[plan.name])
+        await add_restore_point(self._context, self._access.view, deployment.list_applied(), list(plans.values()))
         add_services(response.plan, converted, desired, deployment.observed, plans, written, deployment.outdated)
         return ()
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from cloudless.coordinator.api.compose_plan.restore_point import add_restore_point
 from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import Resolution
@@ -44,6 +45,7 @@ VIEWER_REFRESH_INTERVAL_S = 300.0
 
 class ImageUpdateHandlers:
     def __init__(self, context: HandlerContext) -> None:
+        self._context = context
         self._access = context.access
         self._planner = context.planner
         self._resolver = context.image_resolver
@@ -89,6 +91,7 @@ class ImageUpdateHandlers:
         plans = await self._plan_tasks(view, namespace, updates)
         for plan, texts in zip(plans, warnings, strict=True):
             plan.warnings[:] = list(dict.fromkeys((*texts, *plan.warnings)))
+        await add_restore_point(self._context, view, (update.record for update in updates), plans)
         risks = await self._risks.check_records((update.record for update in updates), timeout_s=deadline_s(context))
         return pb.UpdateImageResponse(
             header=self._access.header(),

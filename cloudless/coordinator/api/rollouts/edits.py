@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.compose_deploy.source_update import SourceUpdate, prepare_source_update
+from cloudless.coordinator.api.compose_plan.restore_point import add_restore_point
 from cloudless.coordinator.api.dry_run import ManifestChange, plan_manifests
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.registry_images.resolver import with_resolved
@@ -45,6 +46,7 @@ from cloudless.rpc.v1.workload_pb2 import (
 
 class EditHandlers:
     def __init__(self, context: HandlerContext) -> None:
+        self._context = context
         self._access = context.access
         self._planner = context.planner
         self._resolver = context.image_resolver
@@ -142,7 +144,9 @@ class EditHandlers:
             updates_source=updates_source,
             compose_fragment=plan.format_compose_fragment(),
         )
-        planned, *others = await self._dry_run(view, plan.existing, plan.predict_updates(), list(plan.list_warnings()))
+        updates = plan.predict_updates()
+        planned, *others = await self._dry_run(view, plan.existing, updates, list(plan.list_warnings()))
+        await add_restore_point(self._context, view, (update.record for update in updates), [planned, *others])
         response.plan.CopyFrom(planned)
         response.other_plans.extend(others)
         return response

@@ -186,3 +186,24 @@ def test_an_old_coordinator_is_not_asked_for_a_plain_rollback_instead(coordinato
     done = run(coordinator, "compose", *WITH_DATA, "--yes")
     assert "cloudless upgrade" in done.stderr
     assert not asked(coordinator, rpc_catalog.RESTORE_RELEASE)
+
+
+def answer_plan(coordinator, action):
+    plans = [{"namespace": "shop", "name": "web", "action": action}]
+    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, rpc_catalog.PLAN_WORKLOAD.response(workloads=plans))
+    response = rpc_catalog.PLAN_RESTORE_POINT.response(note="the release gets a point", warning="it does not fit")
+    coordinator.answer(rpc_catalog.PLAN_RESTORE_POINT, response)
+
+
+def test_only_a_plan_asks_for_the_point(coordinator, compose):
+    answer_plan(coordinator, "changed")
+    assert "point" not in compose("up", "-d").stderr
+    assert "note: the release gets a point\nwarning: it does not fit" in run(coordinator, "compose", "plan").stderr
+
+
+def test_a_plan_names_the_images_that_it_does_not_build(coordinator, folder):
+    (folder / "compose.yaml").write_text("services: {web: {build: .}}\n")
+    (folder / "Dockerfile").write_text("FROM scratch\n")
+    answer_plan(coordinator, "changed")
+    run(coordinator, "compose", "plan")
+    assert asked(coordinator, rpc_catalog.PLAN_RESTORE_POINT)[0].built_workloads == ["web"]
