@@ -104,7 +104,7 @@ class ComposeRelease:
         restored: The number of the release that this release restored, if it is a rollback.
         changes: Maps each service that the release changed to `added`, `changed` or `removed`.
         commit: The Git commit that the release was deployed from, if it is known.
-        restore_point: The volumes whose data was saved just before the release.
+        restore_point: The volumes whose data was saved just before the release, and is still stored.
         restored_data: Whether the release is a rollback that restored the data too.
     """
 

@@ -17,9 +17,12 @@ import { live } from "../ui/live.js";
 const POLL_MS = 700;
 const MINUTES_MAX = 180;
 
-/** @param {{restorePoint?: {state: string, volumes: string[]}}} release */
+/**
+ * Return whether a release has a point that is still stored.
+ * @param {{restorePoint?: {snapshotId: string, volumes: string[]}}} release
+ */
 export function hasPoint({ restorePoint: point }) {
-  return Boolean(point?.volumes.length && ["POINT_STATE_TAKEN", "POINT_STATE_REFRESHING"].includes(point.state));
+  return Boolean(point?.snapshotId && point.volumes.length);
 }
 
 /** @param {Data} data */

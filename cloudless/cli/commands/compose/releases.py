@@ -136,10 +136,12 @@ def _describe_commit(release: ReleaseSummary) -> str:
 
 def _describe_point(release: ReleaseSummary) -> str:
     from cloudless.client.compose.releases.restore_points import has_point
-    from cloudless.rpc.v1.objects_pb2 import POINT_STATE_FAILED, POINT_STATE_PENDING
+    from cloudless.rpc.v1.objects_pb2 import POINT_STATE_FAILED, POINT_STATE_PENDING, POINT_STATE_TAKEN
 
     if has_point(release):
         return "partial" if release.restore_point.omitted else "yes"
+    if release.restore_point.state == POINT_STATE_TAKEN and release.restore_point.volumes:
+        return "deleted"
     return {POINT_STATE_PENDING: "pending", POINT_STATE_FAILED: "failed"}.get(release.restore_point.state, "-")
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.client.compose.releases.history import format_selection
 from cloudless.client.operations.polling import wait_for
+from cloudless.client.operations.timeouts import OngoingWork
 from cloudless.client.progress import report
 from cloudless.client.transport.rpc_catalog import LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
@@ -60,7 +61,7 @@ def wait_until_switched(client: Client, namespace: str, started: RestoreReleaseR
     def poll() -> tuple[bool, ListReleasesResponse, str]:
         history = client.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace))
         if history.data_rollback.order == started.data.order and is_active(history.data_rollback):
-            return False, history, describe_progress(history.data_rollback)
+            return False, history, OngoingWork(describe_progress(history.data_rollback))
         return True, history, ""
 
     try:

@@ -16,8 +16,8 @@ from cloudless.rpc.v1.release_pb2 import DataWarning
 
 
 def has_point(release: pb.ReleaseSummary) -> bool:
-    point = release.restore_point
-    return point.state in (pb.POINT_STATE_TAKEN, pb.POINT_STATE_REFRESHING) and bool(point.volumes)
+    """Return whether the release has a point that is still stored."""
+    return bool(release.restore_point.snapshot_id and release.restore_point.volumes)
 
 
 def lacks_required_point(release: pb.ReleaseSummary) -> bool:

@@ -13,7 +13,7 @@ from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import asked
 from tests.unit.cli.compose.releases_fixtures import answer_apply, answer_rollback
 
-TAKEN = {"state": "POINT_STATE_TAKEN", "volumes": ["data"], "workloads": ["web"]}
+TAKEN = {"state": "POINT_STATE_TAKEN", "volumes": ["data"], "workloads": ["web"], "snapshot_id": "s"}
 FAILED = {"state": "POINT_STATE_FAILED", "error": "the disk is full", "workloads": ["web"]}
 WITH_DATA = ("-p", "shop", "rollback", "--with-data")
 
@@ -122,11 +122,12 @@ def test_up_prints_the_data_warning_instead_of_claiming_success(coordinator, run
 
 
 def test_history_shows_points_and_restored_data(coordinator, compose):
-    releases = [release(number=3, restored_number=1, restored_point_number=2), release(point=FAILED), {"number": 1}]
+    rollback = release(number=4, restored_number=2, restored_point_number=3)
+    releases = [rollback, release(number=3, point=TAKEN | {"snapshot_id": ""}), release(point=FAILED), {"number": 1}]
     coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(releases=releases))
     header, *rows = compose("-p", "shop", "history").stdout.splitlines()
-    assert [row[header.index("RESTORE POINT") :].split()[0] for row in rows] == ["yes", "failed", "-"]
-    assert rows[0].endswith("rollback to release 1, with data")
+    assert [row[header.index("RESTORE POINT") :].split()[0] for row in rows] == ["yes", "deleted", "failed", "-"]
+    assert rows[0].endswith("rollback to release 2, with data")
 
 
 @pytest.mark.parametrize(("set_aside_s", "period"), [(20, "minute"), (700, "12 minutes"), (90_000, "1d1h")])
