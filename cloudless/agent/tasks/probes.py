@@ -285,13 +285,13 @@ class Prober:
         self, task: LocalTask, probe: Probe, target: ProbeTarget, loops: _Loops
     ) -> CheckResult:
         """Report the result of the pages before the task can become ready. They never make a ready task unready."""
-        started_s = self._clock.monotonic_s()
-        error = await find_page_error(target.host, task, loops.awaited_pages)
+        routes, started_s = loops.awaited_pages, self._clock.monotonic_s()
+        error = await find_page_error(target.host, task, routes)
         if error is not None:
             loops.page_wait.record_failure(error.status, started_s, self._clock.monotonic_s())
             error = replace(error, is_overdue=loops.page_wait.is_overdue(probe.start_period_s))
         self._on_result(task.id, PagesChecked(task.attempt, error))
-        if error is None or loops.is_ready or loops.is_passing or not loops.page_wait.delays_readiness:
+        if error is None or loops.is_ready or loops.is_passing or not loops.page_wait.delays_readiness(routes):
             return CheckResult(ProbeAnswer.SUCCESS)
         return CheckResult(ProbeAnswer.FAILURE, describe_page_error(error), awaits_page=True)
 

@@ -6,9 +6,11 @@ ends before Docker would report the container as unhealthy.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.model import Probe
+from cloudless.core.model import Probe, Route
+from cloudless.core.model.service import resolve_hold_timeout_s
 
 WRONG_PORT_S = 60.0
 """How long a task may listen only on other ports or addresses than a required port."""
@@ -17,7 +19,7 @@ CLOSED_PORT_S = 300.0
 PAGE_ERROR_S = 60.0
 """How long a required page may return an application error."""
 STARTING_PAGE_HOLD_S = 30.0
-"""How long an awaited page that is still starting keeps visitors away from its task."""
+"""How long an awaited page that is still starting keeps visitors away, unless its route holds requests for longer."""
 PAGE_ERROR_HOLD_S = 5.0
 """The same limit for a page that returns an application error."""
 _STARTING_STATUSES = (0, 502, 503, 504)
@@ -84,9 +86,9 @@ class PageWait:
         self._failing_s += elapsed_s
         self._error_s = 0.0 if status in _STARTING_STATUSES else self._error_s + elapsed_s
 
-    @property
-    def delays_readiness(self) -> bool:
-        return self._failing_s < STARTING_PAGE_HOLD_S and self._error_s < PAGE_ERROR_HOLD_S
+    def delays_readiness(self, routes: Iterable[Route]) -> bool:
+        hold_s = max(STARTING_PAGE_HOLD_S, *(resolve_hold_timeout_s(route.hold_timeout_s) for route in routes))
+        return self._failing_s < hold_s and self._error_s < PAGE_ERROR_HOLD_S
 
     def is_overdue(self, start_period_s: float) -> bool:
         is_exhausted = self._failing_s >= CLOSED_PORT_S or self._error_s >= PAGE_ERROR_S

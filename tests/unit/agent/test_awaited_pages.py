@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.tasks import home_pages
-from cloudless.core.model import PageError
+from cloudless.core.model import PageError, Port, Route
 from tests.harness.fake_executor import FakeMachine
 from tests.harness.virtual_time import virtually
 from tests.unit.agent.probes_fixtures import build_task, living, tcp_probe
-from tests.unit.agent.test_home_pages import PORTS, ROUTE
 from tests.unit.coordinator.leading import CLOCK
 
+PORTS = (Port(name="http"),)
+ROUTE = Route(hosts=("shop.test",), paths=("/app",), port="http")
 PROBE = tcp_probe(required_ports=("http",), period_s=1.0)
 TASK = replace(build_task(ports=PORTS, readiness_probe=PROBE), awaited_pages=(ROUTE,))
 
@@ -71,6 +72,15 @@ async def test_a_failing_page_gets_traffic_soon_and_is_reported_until_it_works(
         assert await observe_after(world, 4) == (True, replace(error, is_overdue=True))
         statuses[ROUTE.home_page] = 200
         assert await observe_after(world, 2) == (True, None)
+
+
+@virtually
+async def test_a_starting_page_gets_no_traffic_while_its_route_holds_requests(tmp_path, statuses):
+    statuses[ROUTE.home_page] = 503
+    async with living(tmp_path, FakeMachine()) as world:
+        world.runner.assign(replace(TASK, awaited_pages=(replace(ROUTE, hold_timeout_s=120),)))
+        assert await observe_after(world, 119) == (False, PageError(page="shop.test/app", status=503))
+        assert await observe_after(world, 3) == (True, PageError(page="shop.test/app", status=503))
 
 
 @virtually
