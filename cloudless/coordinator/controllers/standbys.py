@@ -56,4 +56,5 @@ class StandbyController:
         entries = self._replica.machine.entries_of(VolumeRecord).values()
         releases = (release for project in list_projects(self._replica.machine) for release in project.releases)
         has_points = any(release.restore_point for release in releases)
-        return has_points or any(entry.record.protection or entry.record.switch for entry in entries)
+        records = (entry.record for entry in entries)
+        return has_points or any(record.protection or record.switch or record.undo_snapshots for record in records)

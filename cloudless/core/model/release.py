@@ -177,8 +177,8 @@ class ComposeProjectRecord(Record):
     """The Compose project in a namespace and its retained releases, oldest first. There is at least one release.
 
     Every release sets `safe_releases`, which only coordinators of version 0.14 read, as the default for `safeReleases`.
-    `kept_releases` is the number of releases that keep their images, or 0 for all. `data_rollback` is the latest request
-    to restore code and data together.
+    `kept_releases` is the number of releases that keep their images, or 0 for all. `data_rollback` is the latest
+    request to restore code and data together.
     """
 
     namespace: str

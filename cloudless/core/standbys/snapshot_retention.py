@@ -89,11 +89,13 @@ def plan_expiry(view: View, volume: StoredVolume, now_ms: int) -> Change | None:
 def map_dropped_directories(view: View, before: VolumeRecord, after: VolumeRecord) -> dict[str, str]:
     """Return the node of each directory that belonged to a dropped snapshot.
 
-    The data that a user's rollback has set aside remains as an ordinary copy of the volume.
+    The data that a user's rollback has set aside remains as an ordinary copy of the volume. So does a directory that is
+    newer than the record, because tasks may have used it before the cluster state was restored from a backup.
     """
     dropped = (snapshot for snapshot in before.undo_snapshots if snapshot not in after.undo_snapshots)
     ids = (snapshot.directory_id for snapshot in dropped if snapshot.expires_at_ms or _is_copy(snapshot))
-    return {id: before.node_id for id in ids if id != before.id and find_directory(view, before.node_id, id)}
+    directories = filter(None, (find_directory(view, before.node_id, id) for id in ids if id != before.id))
+    return {held.id: before.node_id for held in directories if held.created_at_ms <= before.created_at_ms}
 
 
 def _is_copy(snapshot: UndoSnapshot) -> bool:

@@ -56,9 +56,9 @@ def find_snapshot(record: VolumeRecord, snapshot_id: str) -> UndoSnapshot | None
 
 
 def is_recorded(view: View, namespace: str, point: RestorePoint) -> bool:
-    """Return whether every volume of a point still lists its snapshot."""
+    """Return whether every volume of a point still lists its snapshot, and has not left the snapshot's node."""
     records = [find_record(view, VolumeRecord, namespace, name) for name in point.volumes]
-    return bool(records) and all(record and find_snapshot(record, point.snapshot_id) for record in records)
+    return bool(records) and all(record and _has_snapshot(view, record, point.snapshot_id) for record in records)
 
 
 def find_point_release(project: ComposeProjectRecord, target_number: int) -> ReleaseSummary | None:
@@ -87,3 +87,10 @@ def list_unrepaired(project: ComposeProjectRecord) -> list[ReleaseSummary]:
         if release.restore_point is not None and release.restore_point.has_started:
             releases.insert(0, release)
     return releases
+
+
+def _has_snapshot(view: View, record: VolumeRecord, snapshot_id: str) -> bool:
+    snapshot, node = find_snapshot(record, snapshot_id), view.nodes.get(record.node_id)
+    if snapshot is None or node is None or node.info is None:
+        return False
+    return any(directory.id in (snapshot.source_id, snapshot.directory_id) for directory in node.info.volumes)

@@ -17,11 +17,6 @@ from cloudless.core import feature_gates
 from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
 from cloudless.core.compose.releases.restore_points.data_access import list_mounting
-from cloudless.core.compose.releases.restore_points.data_warnings import (
-    DataWarning,
-    find_data_warning,
-    suggest_data_rollback,
-)
 from cloudless.core.compose.releases.restore_points.rollback_requests import (
     build_options,
     get_point,
@@ -37,6 +32,11 @@ from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.compose_labels import PENDING_START_ANNOTATION
 from cloudless.core.manifest import diff_values, redact_record
 from cloudless.core.model import ComposeProjectRecord, DataRollback, ReleaseSummary, RestorePoint
+from cloudless.core.monitoring.problems.data_warnings import (
+    DataWarning,
+    find_data_warning,
+    suggest_data_rollback,
+)
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, merge_changes

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Sequence
 
-from cloudless.core.compose.releases.restore_points.data_warnings import find_data_warning
 from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.model import (
     AutoRollback,
@@ -20,6 +19,7 @@ from cloudless.core.model import (
 from cloudless.core.monitoring.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.data_warnings import find_data_warning
 from cloudless.core.orchestration.revisions import find_rollout
 from cloudless.core.orchestration.rollout import UNDONE_BY_USER
 from cloudless.core.orchestration.task_inventory import tasks_of

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from cloudless.errors import InsufficientDiskSpace, NotFound
+from cloudless.errors import Conflict, InsufficientDiskSpace, NotFound
 from tests.unit.coordinator.leading import CLOCK
 
 
@@ -36,6 +36,9 @@ class MemoryDisk:
                 self.copies.pop((volume_id, order.base_id), None)
                 self.copies[volume_id, order.snapshot.id] = results[-1], list(self.contents.get(volume_id, ()))
         return results
+
+    async def capture(self, disk, snapshots, *, final=False):
+        raise Conflict("no pool")
 
     async def clone(self, disk, volume_id, snapshot_id, directory):
         await CLOCK.sleep(self.copy_s)

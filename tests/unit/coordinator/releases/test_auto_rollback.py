@@ -7,7 +7,6 @@ import pytest
 from cloudless.core import keys
 from cloudless.core.model import HeldVolume, TaskState, VolumeProtection, VolumeRecord
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
-from cloudless.core.standbys.pending_releases import list_pending_releases
 from cloudless.core.state.releases import find_project
 from cloudless.rpc.v1 import workload_pb2
 from cloudless.rpc.v1.release_pb2 import ListReleasesRequest
@@ -282,14 +281,16 @@ async def test_the_plan_of_a_rollback_says_that_its_target_has_failed(tmp_path):
 async def test_a_release_whose_snapshot_fails_is_rolled_back_before_its_migration(tmp_path, job_version):
     async with run_shop(tmp_path) as shop:
         await shop.up(service("migrate", **JOB), service("web", after=AFTER_MIGRATION))
-        volume = VolumeRecord(namespace="shop", name="db", id="v", node_id="n1", protection=VolumeProtection())
-        await shop.put(keys.volume("shop", "db"), volume)
+        directory = HeldVolume(id="v", namespace="shop", name="db", pooled=True)
+        await shop.put(keys.node_info("n1"), replace(shop.view.nodes["n1"].info, volumes=(directory,)))
+        volume = VolumeRecord(namespace="shop", name="db", id="v", node_id="n1", agent_id="a1")
+        await shop.put(keys.volume("shop", "db"), replace(volume, protection=VolumeProtection()))
         shop.started.clear()
         manifests = service("migrate", job_version, **JOB), service("web", 2, after=AFTER_MIGRATION)
         await shop.up(*manifests, wait_s=1, restarts=[{"workload": "migrate"}] if job_version == 1 else [])
-        admitted = tuple(list_pending_releases(shop.view, "shop"))
-        await shop.put(keys.volume("shop", "db"), replace(volume, admitted_releases=admitted, snapshot_error="full"))
         await CLOCK.sleep(3 * SETTLE_S)
         assert (map_versions(shop), shop.list_statuses()) == ({"web": 1}, ROLLED_BACK)
         assert shop.started == (["migrate"] if job_version == 1 else [])  # The restored release contains version 1.
-        assert "migrate was not started: the undo snapshot of volume db has failed: full" in get_release(shop, 2).reason
+        assert (
+            "migrate was not started: the undo snapshot of volume db has failed: no pool" in get_release(shop, 2).reason
+        )
