@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import DataRollbackPhase
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -67,6 +68,21 @@ async def test_a_repeated_request_follows_the_first(tmp_path):
         second = await shop.roll_back_data()
         assert first.data.order == second.data.order == (await shop.roll_back_data(options=options)).data.order
         assert list(shop.list_statuses()) == [1, 2, 3]
+
+
+@virtually
+async def test_a_waiting_one_off_command_cancels_the_rollback_instead_of_running_on_restored_data(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(*list_services(1))
+        await shop.up(*list_services(2))
+        await shop.roll_back_data(wait_s=0)
+        await eventually(lambda: shop.project.data_rollback.phase is DataRollbackPhase.DRAINING)
+        command = app("web-run", 2, claim="", restartPolicy={"policy": "NEVER"})
+        command["metadata"]["annotations"][ONE_OFF_ANNOTATION] = "true"
+        await shop.up(command)
+        assert shop.project.data_rollback.message == "the one-off command web-run is running"
+        assert {"migrate:2", "web-run:2"} <= {*shop.read("db")}
+        assert map_versions(shop) == {"web": 2, "worker": 2, "db": 1}
 
 
 @pytest.mark.parametrize("phase", ["PREPARING", "DRAINING", "STOPPING"])

@@ -118,9 +118,10 @@ def start_rollback(
 
 
 def describe_running_command(view: View, namespace: str, point: RestorePoint) -> str:
-    """A one-off command cannot be stopped for the switch, because it would run again afterward."""
+    """A one-off command cannot be stopped or delayed, because it would then run its image on the restored data."""
     for record in list_reaching(view, namespace, point.volumes, point.workloads):
-        is_running = any(not task.ended for task in tasks_of(view, namespace, record.name))
+        tasks = tasks_of(view, namespace, record.name)
+        is_running = any(not task.ended for task in tasks) if tasks else not record.deleted_at_ms
         if is_running and ONE_OFF_ANNOTATION in record.annotations:
             return f"the one-off command {record.name} is running"
     return ""
