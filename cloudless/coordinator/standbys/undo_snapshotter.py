@@ -34,6 +34,8 @@ OPTIONAL_COPY_TIMEOUT_S = 40.0
 REFRESH_TIMEOUT_S = 120.0
 RETRY_PERIOD_S = 10.0
 """The time between the captures for a workload that a failed snapshot blocks, and between failed deletions."""
+LATE_SNAPSHOT_S = 60.0
+"""A deletion is repeated once after this time, because a canceled call may still create its snapshot."""
 
 
 @dataclass(slots=True)
@@ -52,6 +54,16 @@ class _Pruning:
     inputs: object
     job: Job
     started_s: float
+    is_final: bool
+
+    def is_outdated(self, inputs: object, now_s: float) -> bool:
+        if not self.job.done():
+            return False
+        if inputs != self.inputs:
+            return True
+        if describe_failure(self.job):
+            return now_s >= self.started_s + RETRY_PERIOD_S
+        return not self.is_final and now_s >= self.started_s + LATE_SNAPSHOT_S
 
 
 class UndoSnapshotter:
@@ -137,13 +149,13 @@ class UndoSnapshotter:
         groups = split_by_disk(volume for volume in list_stored_volumes(view, namespace) if volume.record.node_id)
         available = [group for group in groups if not check_disk(view, group.node_id, group.agent_id)]
         inputs = [[snapshot.id for snapshot in record.undo_snapshots] for g in available for record in g.records]
-        if (latest := self._prunings.get(namespace)) is not None:
-            must_retry = describe_failure(latest.job) and now_s >= latest.started_s + RETRY_PERIOD_S
-            if not latest.job.done() or (inputs == latest.inputs and not must_retry):
-                return
+        latest = self._prunings.get(namespace)
+        if latest is not None and not latest.is_outdated(inputs, now_s):
+            return
         work = self._prune(available, build_snapshot_id(self._context.term, now_s))
         job = self._context.jobs.start(f"deleting old undo snapshots in {namespace}", work)
-        self._prunings[namespace] = _Pruning(inputs, job, now_s)
+        is_final = latest is not None and inputs == latest.inputs and now_s >= latest.started_s + LATE_SNAPSHOT_S
+        self._prunings[namespace] = _Pruning(inputs, job, now_s, is_final)
 
     async def _prune(self, groups: Sequence[VolumeGroup], current_id: str) -> None:
         """Delete the unrecorded snapshots from before `current_id`, at which time no capture was in progress."""

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.coordinator.standbys.storage_interface import CopyOrder, PoolSnapshot
 from cloudless.core.model import PointState, TaskState
 from cloudless.core.model.node_condition import DISK_PRESSURE, NodeCondition
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
@@ -188,6 +189,19 @@ async def test_old_copies_are_reused_and_yield_to_a_full_disk(tmp_path, size_byt
         shop.conditions = (NodeCondition(kind=DISK_PRESSURE, warning=True),)
         await shop.up(app(version=6, mode="slow"))
         assert [id for _, id in shop.disk.copies] == [get_release(shop, 6).restore_point.snapshot_id]
+
+
+@virtually
+async def test_a_copy_that_a_canceled_call_completes_late_is_deleted(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        shop.disk.copy_s = 5
+        await shop.up(app(version=2), wait_s=1)
+        await shop.roll_back(wait_s=5)
+        (volume_id,) = shop.disk.directories
+        await shop.disk.copy(None, [CopyOrder(PoolSnapshot(volume_id=volume_id, id="0-undo", undo=True))])
+        await CLOCK.sleep(60)
+        assert shop.disk.copies == {}
 
 
 @virtually
