@@ -10,12 +10,14 @@ from tests.harness.sim.options import (
     Membership,
     Options,
     Placing,
+    RestorePoints,
     Rollouts,
     Standbys,
     build_options,
     draw_certificates,
     draw_faults,
     draw_membership,
+    draw_restore_points,
     draw_schedules,
     draw_standbys,
     with_rebalancing,
@@ -62,11 +64,14 @@ class Mutation:
     volumes: bool = False
     schedules: bool = False
     standbys: Standbys | None = None
+    restore_points: RestorePoints | None = None
 
     def options(self, seed: int) -> Options:
         """Return what a seed is run under."""
         if self.standbys is not None:
             return replace(draw_standbys(seed), standbys=self.standbys)
+        if self.restore_points is not None:
+            return replace(draw_restore_points(seed), restore_points=self.restore_points)
         drawn = (draw_schedules if self.schedules else draw_faults)(seed, size=self.size)
         drawn = replace(
             drawn,

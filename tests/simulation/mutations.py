@@ -28,6 +28,7 @@ from tests.simulation.move_bugs import MOVE_BUGS
 from tests.simulation.mutation import Mutation, Patch
 from tests.simulation.network_bugs import NETWORK_BUGS
 from tests.simulation.placement_bugs import PLACEMENT_BUGS
+from tests.simulation.restore_point_bugs import RESTORE_POINT_BUGS
 from tests.simulation.rollout_bugs import QUIET, ROLLOUT_BUGS
 from tests.simulation.schedule_bugs import SCHEDULE_BUGS
 from tests.simulation.secret_bugs import SECRET_BUGS
@@ -555,6 +556,7 @@ MUTATIONS = (
     *MOVE_BUGS,
     *NETWORK_BUGS,
     *PLACEMENT_BUGS,
+    *RESTORE_POINT_BUGS,
     *ROLLOUT_BUGS,
     *SCHEDULE_BUGS,
     *SECRET_BUGS,

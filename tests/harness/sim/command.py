@@ -15,7 +15,15 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import asdict
 from typing import Any
 
-from tests.harness.sim.options import FULL, SMALL, Options, draw_options, draw_schedules, draw_standbys
+from tests.harness.sim.options import (
+    FULL,
+    SMALL,
+    Options,
+    draw_options,
+    draw_restore_points,
+    draw_schedules,
+    draw_standbys,
+)
 from tests.harness.sim.report import explain, rerun_command, summarize_coverage
 from tests.harness.sim.run import Result, collecting_later, run_seed
 
@@ -60,6 +68,7 @@ def _parse() -> argparse.Namespace:
     parser.add_argument("--rebalancing", action="store_true", help="tasks are moved to better nodes in every run")
     parser.add_argument("--schedules", action="store_true", help="run schedules through daylight saving changes")
     parser.add_argument("--standbys", action="store_true", help="fail over, move and revert protected volumes")
+    parser.add_argument("--restore-points", action="store_true", help="roll back failed releases with their data")
     parser.add_argument("--json", help="write all results to this file")
     return parser.parse_args()
 
@@ -98,6 +107,8 @@ def die_with_parent() -> None:
 def _draw(seed: int, options: argparse.Namespace) -> Options:
     if options.standbys:
         return draw_standbys(seed, size=options.size, coordinators=options.coordinators)
+    if options.restore_points:
+        return draw_restore_points(seed, size=options.size, coordinators=options.coordinators)
     if options.schedules:
         return draw_schedules(seed, size=options.size, coordinators=options.coordinators)
     return draw_options(

@@ -63,6 +63,10 @@ VOLUME_COMMANDS = (
     "fail-over",
 )
 
+RELEASE_COMMANDS = ("exec", "one-off", "manual-run", "retry", "replace", "rollback", "rollback-with-data")
+LARGE_VOLUME = "media"
+DATABASE_VOLUME = "rows"
+
 ACTS = ("join", "leave", "remove", "die", "replace", "wipe", "power-off")
 TRUST_ACTS = ("revoke", "long-off", "crowd", "rotate")
 
@@ -128,6 +132,25 @@ class Standbys:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RestorePoints:
+    """Options for a Compose project whose releases migrate its data.
+
+    `migrator` is "startup" for the application itself, "step" for its pre-deploy step, or "job". `volumes` are those of
+    the application, and `database` is the database's node, or "" for none. During each release, users run one of
+    `commands` at random. Each step of a point or rollback starts a fault with the probability `step_fault_share`.
+    """
+
+    migrator: str = "startup"
+    volumes: tuple[str, ...] = ("files",)
+    database: str = ""
+    has_worker: bool = False
+    publishes_port: bool = False
+    protected: tuple[str, ...] = ()
+    commands: tuple[str, ...] = ()
+    step_fault_share: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
     """The options of one run.
 
@@ -140,7 +163,7 @@ class Options:
     `membership`, `certificates`, `rollouts` and `placing` are None if the run does not test that feature.
     `rebalance_after_s` is the setting of the same name; above 0, workloads also request spreading. With `volumes`,
     workloads have persistent volumes and secrets. With `schedules`, all workloads have a schedule instead of replicas.
-    `standbys` selects the scenario for protected volumes.
+    `standbys` selects the scenario for protected volumes, and `restore_points` the one for failed releases.
     """
 
     seed: int
@@ -167,6 +190,7 @@ class Options:
     volumes: bool = False
     schedules: bool = False
     standbys: Standbys | None = None
+    restore_points: RestorePoints | None = None
 
     @property
     def moving(self) -> bool:
@@ -251,6 +275,37 @@ def draw_standbys(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Opt
         fault_pause_s=random.choice((2.0, 5.0, 15.0)),
         operation_pause_s=random.choice((1.0, 3.0, 6.0)),
         drift=min(drawn.drift, 0.0049),
+        forgetful=False,
+    )
+
+
+def draw_restore_points(seed: int, *, size: str = SMALL, coordinators: int = 0) -> Options:
+    """Return the options of a run with restore points. Every third seed has three servers, and the others have one."""
+    drawn, random = draw_faults(seed, size=size), Random(f"restore-points-{seed}")
+    servers = coordinators or (3 if seed % 3 == 0 else 1)
+    database = random.choice(("", "n1", f"n{servers}"))
+    volumes = ("files",) if not database or random.random() < 0.85 else ()
+    volumes += (LARGE_VOLUME,) if random.random() < 0.25 else ()
+    protectable = (DATABASE_VOLUME, *volumes[:1]) if database else volumes[:1]
+    project = RestorePoints(
+        migrator=random.choice(
+            ("step", "step", "step", "job", "startup") if database else ("startup", "startup", "step")
+        ),
+        volumes=volumes,
+        database=database,
+        has_worker=random.random() < 0.15,
+        publishes_port=random.random() < 0.1,
+        protected=protectable[: random.randint(0, 2)] if servers > 1 else (),
+        commands=tuple(command for command in RELEASE_COMMANDS if random.random() < 0.25),
+        step_fault_share=random.choice((0.1, 0.3, 0.6)),
+    )
+    return replace(
+        drawn,
+        restore_points=project,
+        coordinators=servers,
+        agents=servers,
+        kinds=(*drawn.kinds, "cut-power", "break-storage"),
+        fault_pause_s=random.choice((5.0, 15.0, 60.0)),
         forgetful=False,
     )
 

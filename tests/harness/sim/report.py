@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import asdict
 
-from tests.harness.sim.options import Options, draw_options, draw_standbys
+from tests.harness.sim.options import Options, draw_options, draw_restore_points, draw_standbys
 from tests.harness.sim.run import Result
 
 
@@ -35,7 +35,8 @@ def summarize_coverage(results: Iterable[Result]) -> list[str]:
 def rerun_command(options: Options) -> str:
     """Return the command that runs the same again."""
     words = ["scripts/sim", f"--seed {options.seed}"]
-    drawn = (draw_standbys if options.standbys else draw_options)(options.seed, size=options.size)
+    draw = draw_standbys if options.standbys else draw_restore_points if options.restore_points else draw_options
+    drawn = draw(options.seed, size=options.size)
     if options.size != Options(seed=0).size:
         words.append(f"--size {options.size}")
     if options.membership is not None and drawn.membership is None:
@@ -44,6 +45,8 @@ def rerun_command(options: Options) -> str:
         words.append("--certificates")
     if options.standbys:
         words.append("--standbys")
+    if options.restore_points:
+        words.append("--restore-points")
     if options.schedules:
         words.append("--schedules")
     if options.placing is not None and drawn.placing is None:

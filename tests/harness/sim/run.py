@@ -25,6 +25,8 @@ from tests.harness.sim.faults import Faults
 from tests.harness.sim.loop import START_S, Spinning
 from tests.harness.sim.operators import Operator
 from tests.harness.sim.options import Options
+from tests.harness.sim.restore_points.scenario import ReleaseScenario
+from tests.harness.sim.restore_points.world import ProjectWorld
 from tests.harness.sim.schedules import ScheduleUsers
 from tests.harness.sim.standbys.scenario import DURATION_MAX_S, StandbyScenario
 from tests.harness.sim.standbys.world import StandbyWorld
@@ -32,6 +34,7 @@ from tests.harness.sim.world import World
 
 CONVERGE_S = 90.0
 MEMBERS_CONVERGE_S = 90.0
+RELEASES_MAX_S = 3600.0
 LOOK_PERIOD_S = 0.25
 QUIET_S = 1.0
 """All must be as it should be for so long, without a break."""
@@ -71,7 +74,8 @@ def run_seed(options: Options, *, keep_trace: bool = False, checkers: Sequence[t
 def _run_seed(options: Options, keep_trace: bool, checkers: Sequence[type[Checker]]) -> Result:
     began_s = time.perf_counter()
     logger.disable("cloudless")
-    world = (StandbyWorld if options.standbys else World)(options, keep_trace=keep_trace)
+    world_type = StandbyWorld if options.standbys else ProjectWorld if options.restore_points else World
+    world = world_type(options, keep_trace=keep_trace)
     checker = problem = ""
     converged_s = 0.0
     try:
@@ -149,7 +153,9 @@ async def _play(world: World, checkers: Sequence[type[Checker]]) -> float:
     sweeping = asyncio.ensure_future(world.host.sweep())
     for name in (*world.coordinator_ids, *world.node_ids):
         world.start(name)
-    if isinstance(world, StandbyWorld):
+    if isinstance(world, ProjectWorld):
+        converged_s = await ReleaseScenario(world, look).run()
+    elif isinstance(world, StandbyWorld):
         converged_s = await StandbyScenario(world, look).run()
     else:
         converged_s = await _disturb_and_heal(world, operator, look)
@@ -210,6 +216,8 @@ def _converge_s(options: Options) -> float:
     """Return how long a healed cluster may take: members come and go one after the other."""
     if options.standbys:
         return DURATION_MAX_S
+    if options.restore_points:
+        return RELEASES_MAX_S
     return CONVERGE_S + (MEMBERS_CONVERGE_S if options.membership is not None else 0.0)
 
 

@@ -365,7 +365,7 @@ class World:
 
 def _choose_feature_level(options: Options) -> str:
     """Every third run has the level of the latest release, as a cluster has until its upgrade is finished."""
-    is_upgrading = options.seed % 3 == 0 and not options.standbys
+    is_upgrading = options.seed % 3 == 0 and not (options.standbys or options.restore_points)
     return level_of(list(COMMITS)[-1] if is_upgrading else __version__)
 
 

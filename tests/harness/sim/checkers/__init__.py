@@ -16,6 +16,7 @@ from tests.harness.sim.checkers.network import AddressesKept
 from tests.harness.sim.checkers.nodes import HealthyNodesStay
 from tests.harness.sim.checkers.placement import PlacementKept
 from tests.harness.sim.checkers.requests import AcknowledgedSurvive, AnsweredInTime, OneEffect, ReadsFresh
+from tests.harness.sim.checkers.restore_points import AllOrNone, PointsPrecede, SetAsideKept, VersionsApart, WritesKept
 from tests.harness.sim.checkers.revisions import Forward, NeverServedBack, SameDigest
 from tests.harness.sim.checkers.rollouts import DeadlineKept, PauseKept, RolledBackOnce, SurgeKept
 from tests.harness.sim.checkers.schedules import DueTimesKept, RunsExecutedOnce
@@ -86,6 +87,8 @@ def checkers_for(options: Options) -> tuple[type[Checker], ...]:
             StartedOnce,
             JournalFirst,
         )
+    if options.restore_points:
+        return (WritesKept, AllOrNone, VersionsApart, SetAsideKept, PointsPrecede, StartedOnce, JournalFirst)
     if options.schedules:
         of_replicas = (SlotsFilledOnce, HealthyTasksStay, FloorKept, MovesKept, OneEffect, AcknowledgedSurvive)
         return (DueTimesKept, RunsExecutedOnce, *(checker for checker in ALL if checker not in of_replicas))

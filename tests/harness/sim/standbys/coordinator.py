@@ -35,6 +35,7 @@ class StandbyCoordinator(CoordinatorLife):
     """One run of a coordinator process that supports protected volumes."""
 
     publishes_service_map = False
+    storage_type = SimStandbyStorage
 
     def __init__(
         self,
@@ -49,8 +50,9 @@ class StandbyCoordinator(CoordinatorLife):
     ) -> None:
         super().__init__(own_id, life, world, clock, seed)
         # The service map would only slow down the run, and assignments wait for the map of a subscribed session.
-        self.sessions.maps.subscribe = lambda session, agent_map: None  # type: ignore[method-assign]
-        self._storage = SimStandbyStorage(own_id, world, trace, Random(f"{seed}-pools"), coverage)
+        if not self.publishes_service_map:
+            self.sessions.maps.subscribe = lambda session, agent_map: None  # type: ignore[method-assign]
+        self._storage = self.storage_type(own_id, world, trace, Random(f"{seed}-pools"), coverage)
         self._standbys = StandbyController(self.replica, self.heartbeats, self._storage, clock)
         context: Any = SimpleNamespace(access=self.access, dialer=None)
         self.protection = ProtectionHandlers(context)
