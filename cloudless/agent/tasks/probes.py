@@ -91,6 +91,9 @@ class CheckLog:
     ended: list[tuple[float, float, bool]] = field(default_factory=list)
     granted_until_s: float = 0.0
 
+    def grant(self, task: LocalTask, probe: Probe, duration_s: float) -> None:
+        self.granted_until_s = max(self.granted_until_s, task.attempt_started_s + measure_grant_s(probe, duration_s))
+
     def is_idle(self, since_s: float) -> bool:
         return not self.running and all(ended_s <= since_s for _, ended_s, _ in self.ended[-1:])
 
@@ -201,7 +204,7 @@ class Prober:
         budget = ReadinessBudget(probe, has_passed=purpose is ProbePurpose.LIVENESS or task.ready)
         due_s = first_try_s(task, probe, self._clock.monotonic_s())
         ports, retry_quickly = PortWatch(task, self._clock), False
-        loops.log.granted_until_s = max(loops.log.granted_until_s, task.attempt_started_s + measure_grant_s(probe))
+        loops.log.grant(task, probe, 0.0)
         while True:
             waiting_since_s, suspensions = self._clock.monotonic_s(), loops.suspensions
             await self._wait_for_check(task, due_s, ports if retry_quickly else None)
@@ -263,6 +266,7 @@ class Prober:
         result = await self._check_unless_suspended(task, probe, loops)
         log.running -= 1
         ended_s = self._clock.monotonic_s()
+        log.grant(task, probe, min(ended_s - started_s, probe.timeout_s))
         check = started_s, ended_s, ended_s - started_s >= probe.timeout_s
         log.ended = [] if loops.is_ready else [*log.ended[1 - CHECK_LOG_MAX :], check]
         return result

@@ -114,9 +114,9 @@ def is_port_check(probe: Probe) -> bool:
     return probe.kind is ProbeKind.TCP and probe.port in probe.required_ports
 
 
-def measure_grant_s(probe: Probe) -> float:
-    """Return how long the settings of a probe allow a task to start."""
-    retries_s = 0.0 if is_port_check(probe) else probe.failure_threshold * probe.period_s
+def measure_grant_s(probe: Probe, duration_s: float = 0.0) -> float:
+    """Return how long the settings of a probe allow a task to start, if each check takes `duration_s`."""
+    retries_s = 0.0 if is_port_check(probe) else probe.failure_threshold * (probe.period_s + duration_s)
     return probe.initial_delay_s + probe.start_period_s + retries_s
 
 

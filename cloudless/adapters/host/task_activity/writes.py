@@ -31,6 +31,8 @@ _AT_FDCWD = -100
 _EVENT = struct.Struct("=16xi4x")
 """The descriptor in `struct fanotify_event_metadata`."""
 _EVENTS_PER_READ = 64
+_KERNEL_FILESYSTEMS = frozenset({"devtmpfs", "devpts", "proc", "sysfs", "cgroup", "cgroup2"})
+"""Reading an event opens its file, which can have side effects for a device."""
 
 
 class MountWatch:
@@ -77,7 +79,8 @@ def _find_mount_points(pid: int, paths: Collection[str]) -> list[str]:
     # A symlink in the image, such as /var/run, changes the parents of a mount point.
     moved = {os.path.basename(path.rstrip("/")) for path in paths if path.rstrip("/") not in mounts}
     declared = {path.rstrip("/") for path in paths}
-    return [point for point in mounts if point != "/" and (point in declared or os.path.basename(point) in moved)]
+    points = (mount.path for mount in mounts.values() if mount.kind not in _KERNEL_FILESYSTEMS and mount.path != "/")
+    return [point for point in points if point in declared or os.path.basename(point) in moved]
 
 
 class DirectoryScan:

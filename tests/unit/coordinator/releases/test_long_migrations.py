@@ -12,7 +12,7 @@ from cloudless.rpc.v1 import workload_pb2
 from tests.harness.virtual_time import virtually
 from tests.unit.coordinator.identity.serving import context
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.auto_rollback_fixtures import ROLLED_BACK, map_versions, report, service
+from tests.unit.coordinator.releases.auto_rollback_fixtures import ROLLED_BACK, UPLOADS, map_versions, report, service
 from tests.unit.coordinator.releases.shop import AFTER_MIGRATION, JOB, run_shop
 
 SHORT = {"progressDeadline": "60s"}
@@ -74,6 +74,16 @@ async def test_the_release_is_rolled_back_as_soon_as_the_task_is_known_not_to_wo
         assert shop.list_statuses() == DEPLOYING
         await report(shop, "web", 15, progress=TaskProgress.NONE)
         assert shop.list_statuses() == ROLLED_BACK
+
+
+@virtually
+async def test_a_release_is_no_longer_failed_once_its_migration_has_begun(tmp_path):
+    async with run_shop(tmp_path) as shop:
+        await shop.up(service("web", **UPLOADS))
+        await shop.up(service("web", 2, "unhealthy", **UPLOADS))
+        assert shop.list_statuses() == {1: "HEALTHY", 2: "FAILED"}
+        await report(shop, "web", progress=TaskProgress.VOLUME)
+        assert shop.list_statuses() == DEPLOYING
 
 
 @virtually

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cloudless.core.model import Probe, ProbeKind
 from cloudless.core.tasks.migration_progress import (
     Check,
     Connection,
@@ -12,6 +13,7 @@ from cloudless.core.tasks.migration_progress import (
     is_data_file,
     list_database_ports,
 )
+from cloudless.core.tasks.probes import measure_grant_s
 
 LETTERS = {"NONE": ".", "MEASURING": "?", "GRANTED": "g", "VOLUME": "V", "DATABASE": "D"}
 
@@ -116,6 +118,8 @@ def test_a_check_does_not_hide_a_migration():
 
 
 def test_granted_time_is_reported():
+    probe = Probe(kind=ProbeKind.EXEC, initial_delay_s=1, start_period_s=180, period_s=60, failure_threshold=5)
+    assert (measure_grant_s(probe), measure_grant_s(probe, 10)) == (481, 531)
     assert follow(8, granted_s=6) == "??ggg..."
 
 
