@@ -447,7 +447,8 @@ def _find_deadline_start_ms(view: View, record: WorkloadRecord, status: RolloutR
     migration = find_migration(view, record)
     if has_move(view, record.namespace, record.name) or (migration and migration.crashes < CRASH_LOOP_MIN):
         return now_ms
-    return max(status.progress_at_ms, find_data_operation_end_ms(view, record, now_ms))
+    end_ms = find_data_operation_end_ms(view, record, now_ms)
+    return max(status.progress_at_ms, end_ms) if end_ms else status.progress_at_ms
 
 
 def _is_overdue(record: WorkloadRecord, status: RolloutRecord, counts: RolloutCounts, now_ms: int) -> bool:
