@@ -31,6 +31,7 @@ from tests.bench.table import table_of
 SECTIONS = {
     "deploy": "time to deploy a code change, compared with Docker Compose; needs root and Docker",
     "first_deploy": "time to deploy a new image, compared with `docker save` over SSH; needs root, Docker and sshd",
+    "restore_points": "time that a restore point adds to a release, also with 5 GB; needs root, Docker and PostgreSQL",
     "peers": "comparison with Docker Swarm on the same three Docker engines; needs root and Docker",
     "starts": "time to start 100 containers, compared with release 0.8.0; needs root, Docker and the git history",
     "memory": "memory use of an idle coordinator and an idle agent",
