@@ -29,6 +29,12 @@ def find_release(view: View, namespace: str, number: int) -> ReleaseRecord | Non
     return find_record(view, ReleaseRecord, namespace, str(number))
 
 
+def get_release_revision(view: View, namespace: str, number: int) -> int:
+    """Return the revision that has created a release, or 0 if it is not stored. Image digests may be added later."""
+    entry = view.entries_of(ReleaseRecord).get((namespace, str(number)))
+    return entry.create_revision if entry is not None else 0
+
+
 def list_released_services(view: View, namespace: str = "") -> Iterator[WorkloadRecord]:
     """Yield the services of every stored release. An empty `namespace` selects all namespaces."""
     for entry in view.entries_of(ReleaseRecord).values():

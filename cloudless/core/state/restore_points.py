@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from cloudless.core import keys
 from cloudless.core.model import (
     ComposeProjectRecord,
     DataRollback,
@@ -12,8 +11,8 @@ from cloudless.core.model import (
     UndoSnapshot,
     VolumeRecord,
 )
-from cloudless.core.state.cluster_view import Task, View, find_record, revision_of
-from cloudless.core.state.releases import find_project
+from cloudless.core.state.cluster_view import Task, View, find_record
+from cloudless.core.state.releases import find_project, get_release_revision
 
 
 def find_point(view: View, namespace: str) -> RestorePoint | None:
@@ -42,7 +41,7 @@ def find_active_rollback(project: ComposeProjectRecord | None) -> DataRollback |
 
 def list_new_tasks(view: View, namespace: str, release: ReleaseSummary) -> list[Task]:
     """Return the tasks of the newest release that may migrate data."""
-    since_revision, tasks = revision_of(view, keys.release(namespace, release.number)), []
+    since_revision, tasks = get_release_revision(view, namespace, release.number), []
     for name in release.restore_point.workloads if release.restore_point is not None else ():
         if (workload := view.workloads.get((namespace, name))) is not None:
             own = (view.tasks[task_id] for task_id in sorted(view.tasks_of(namespace, name)))

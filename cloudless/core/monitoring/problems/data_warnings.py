@@ -9,7 +9,7 @@ from cloudless.core.model import AutoRollbackState, ComposeProjectRecord, Releas
 from cloudless.core.monitoring.problem_actions import ProblemAction, build_action
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_reverted
-from cloudless.core.state.restore_points import find_active_rollback, find_point_release, is_recorded
+from cloudless.core.state.restore_points import find_active_rollback, find_point_release, is_recorded, list_unrepaired
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.folder_names import describe_volume_name
 
@@ -27,12 +27,15 @@ class DataWarning(NamedTuple):
 def find_data_warning(view: View, project: ComposeProjectRecord) -> DataWarning | None:
     """Return a warning if the latest deployment has failed after it may have migrated data that is still in use."""
     namespace, failed = project.namespace, _find_failed(project)
-    point = failed.restore_point if failed is not None else None
-    if failed is None or point is None or not point.has_started or find_active_rollback(project):
+    if failed is None or find_active_rollback(project):
+        return None
+    target_number = failed.auto_rollback.target_number if failed.auto_rollback else failed.number - 1
+    # A retry with the same image has no point, but the release that it has replaced may have migrated the data.
+    changed = next((release for release in reversed(list_unrepaired(project)) if release.number > target_number), None)
+    if changed is None or (point := changed.restore_point) is None:
         return None
     names = ", ".join(map(describe_volume_name, (*point.volumes, *point.omitted)))
-    message = f"release {failed.number} may have changed the data in {names}"
-    target_number = failed.auto_rollback.target_number if failed.auto_rollback else failed.number - 1
+    message = f"release {changed.number} may have changed the data in {names}"
     release = find_point_release(project, target_number)
     if release is None or release.restore_point is None or not is_recorded(view, namespace, release.restore_point):
         action = build_action("backup list", namespace, arguments=f"-n {namespace}")

@@ -59,6 +59,27 @@ async def test_retries_and_rollbacks_keep_the_last_good_point(tmp_path):
 
 
 @virtually
+async def test_the_point_of_a_release_that_was_taken_down_is_kept(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        shop.disk.size_bytes = 10**9
+        await shop.up(app())
+        await shop.up(app(version=2, mode="slow"))
+        await shop.remove("web")
+        await shop.up(app(mode="crash"))
+        await shop.roll_back_data(number=1)
+        assert shop.read() == ["web:1", "web:1"]
+
+
+@virtually
+async def test_the_plan_names_a_reachable_volume_that_is_not_restored(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app(), app("search", claim="index"))
+        await shop.up(app(version=2))
+        plan = await shop.roll_back_data(dry_run=True, wait_s=0)
+        assert "volume index keeps its current data, because it is not in the restore point" in plan.notes
+
+
+@virtually
 async def test_a_repeated_request_follows_the_first(tmp_path):
     async with run_data_shop(tmp_path) as shop:
         await shop.up(app())

@@ -6,6 +6,8 @@ from cloudless.coordinator.standbys.storage_interface import CopyOrder, PoolSnap
 from cloudless.core.model import PointState, TaskState
 from cloudless.core.model.node_condition import DISK_PRESSURE, NodeCondition
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
+from cloudless.core.registry_images.adoption import plan_workload_adoption
+from cloudless.core.tasks.registry_digests import read_digests
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.auto_rollback_fixtures import (
@@ -77,6 +79,31 @@ async def test_data_that_others_can_write_to_is_left_to_the_user(tmp_path, other
         assert warning.message in problem.message
         assert COMMAND in warning.fix
         assert COMMAND in problem.fix
+
+
+@virtually
+async def test_a_digest_that_is_recorded_during_the_release_does_not_hide_its_tasks(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="slow"))
+        record = shop.get_record("web")
+        digests = dict.fromkeys(read_digests(record.spec), f"sha256:{'1' * 64}")
+        for change in plan_workload_adoption(shop.view, record, digests):
+            for put in change.puts:
+                await shop.put(put.key, put.record)
+        await report(shop, "web", state=TaskState.BACKOFF, retries=2)
+        assert shop.read() == ["web:1", "web:1"]
+
+
+@virtually
+async def test_a_failed_retry_with_the_same_image_warns_about_the_first_attempt(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="slow"))
+        await shop.up(app(version=2, mode="crash"))
+        warning = await shop.get_warning()
+        assert (warning.number, warning.message) == (3, "release 2 may have changed the data in content")
+        assert COMMAND in warning.fix
 
 
 @virtually

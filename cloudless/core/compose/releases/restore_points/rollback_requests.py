@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.compose.releases.restore_points.data_access import list_engines, list_reaching
+from cloudless.core.compose.releases.restore_points.data_access import list_engines, list_reaching, list_written_volumes
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan
 from cloudless.core.compose.releases.rollback_target import select_target
 from cloudless.core.compose.releases.services import list_services
@@ -142,6 +142,10 @@ def list_data_notes(view: View, project: ComposeProjectRecord, release: ReleaseS
     names = {name for other in later if other is not None for name in other.volumes}
     for name in sorted(names - {*point.volumes, *point.omitted}):
         yield f"volume {describe_volume_name(name)} keeps its current data, which a later release may have changed"
+    reaching = list_reaching(view, project.namespace, point.volumes, point.workloads)
+    others = {volume.name for record in reaching for volume in list_written_volumes(view, record)}
+    for name in sorted(others - {*names, *point.volumes, *point.omitted}):
+        yield f"volume {describe_volume_name(name)} keeps its current data, because it is not in the restore point"
     earlier = next(iter(list_unrepaired(project)), release)
     if earlier.number < release.number and is_recorded(view, project.namespace, get_point(earlier)):
         yield f"release {earlier.number} may have changed the data too; to undo that, add `--to {earlier.number - 1}`"

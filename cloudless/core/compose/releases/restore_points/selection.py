@@ -59,7 +59,19 @@ def record_start(view: View, namespace: str, release: ReleaseSummary) -> Release
         return release
     tasks = list_new_tasks(view, namespace, release)
     has_started = any(not task.ended or (task.observed and task.observed.started_at_ms) for task in tasks)
-    return replace(release, restore_point=replace(point, has_started=has_started or release.has_succeeded))
+    has_started = has_started or release.has_succeeded or _may_have_lost_tasks(view, namespace, release.number, point)
+    return replace(release, restore_point=replace(point, has_started=has_started))
+
+
+def _may_have_lost_tasks(view: View, namespace: str, number: int, point: RestorePoint) -> bool:
+    """Return whether a service was free to start, and has since been removed or rolled back without a release."""
+    if point.state in (PointState.PENDING, PointState.REFRESHING) or (point.error and point.is_required):
+        return False
+    deployed, released = list_services(view, namespace), map_released(view, namespace, number)
+    return any(
+        name not in deployed or (name in released and deployed[name].task_generation != released[name].task_generation)
+        for name in point.workloads
+    )
 
 
 def _map_migrating(view: View, namespace: str, services: Services) -> dict[str, bool]:
