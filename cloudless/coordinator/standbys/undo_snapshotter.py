@@ -12,7 +12,7 @@ from cloudless.coordinator.state.job_runner import Job, describe_failure
 from cloudless.core.compose.releases.restore_points.write_evidence import Refresh, build_baseline, check_refresh
 from cloudless.core.model import PointState
 from cloudless.core.plan import Change
-from cloudless.core.standbys.groups import VolumeGroup, split_by_disk
+from cloudless.core.standbys.groups import VolumeGroup, list_volume_records, split_by_disk
 from cloudless.core.standbys.snapshot_cleanup import index_by_volume
 from cloudless.core.standbys.snapshot_ids import build_snapshot_id
 from cloudless.core.standbys.snapshot_orders import (
@@ -81,8 +81,11 @@ class UndoSnapshotter:
         projects = [project for project in list_projects(view) if any(r.restore_point for r in project.releases)]
         self.awaits_stops = any(project.releases[-1].is_monitored for project in projects)
         namespaces = {*(group.namespace for group in groups), *(project.namespace for project in projects)}
+        records = list_volume_records(view)
+        namespaces |= {r.namespace for r in records if r.undo_snapshots or r.namespace in self._prunings}
+        self._prunings = {name: pruning for name, pruning in self._prunings.items() if name in namespaces}
         changes = []
-        for namespace in sorted({*namespaces, *self._captures, *self._prunings}):
+        for namespace in sorted({*namespaces, *self._captures}):
             protected = [volume for group in groups if group.namespace == namespace for volume in group.volumes]
             order = find_order(view, namespace, protected)
             changes.append(self._advance(namespace, order) if order else self._maintain(namespace))
