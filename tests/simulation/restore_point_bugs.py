@@ -37,9 +37,8 @@ RESTORE_POINT_BUGS = (
     _bug(
         "the point is refreshed while a worker is running",
         "WritesKept",
-        Patch(f"{_EVIDENCE}:check_refresh", "if task.wanted:", "if False:"),
-        Patch(f"{_EVIDENCE}:check_refresh", "refresh = Refresh.SOON", "pass"),
-        has_worker=True,
+        Patch(f"{_EVIDENCE}:check_refresh", " or not list_engines(view, record)", ""),
+        worker="unchanged",
     ),
     _bug(
         "a published port is ignored",
@@ -65,7 +64,7 @@ RESTORE_POINT_BUGS = (
         "the clients keep running",
         "VersionsApart",
         Patch(f"{_POINTS}.rollback_requests:start_rollback", "if not list_engines(view, record)", "if False"),
-        has_worker=True,
+        worker="released",
     ),
     _bug(
         "the data that a user has set aside expires at once",

@@ -136,14 +136,15 @@ class RestorePoints:
     """Options for a Compose project whose releases migrate its data.
 
     `migrator` is "startup" for the application itself, "step" for its pre-deploy step, or "job". `volumes` are those of
-    the application, and `database` is the database's node, or "" for none. During each release, users run one of
-    `commands` at random. Each step of a point or rollback starts a fault with the probability `step_fault_share`.
+    the application, and `database` is the database's node, or "" for none. `worker` is "released" if it has the
+    application's image, "unchanged" if it has its own, or "". During each release, users may run one of `commands`.
+    Each step of a point or rollback starts a fault with the probability `step_fault_share`.
     """
 
     migrator: str = "startup"
     volumes: tuple[str, ...] = ("files",)
     database: str = ""
-    has_worker: bool = False
+    worker: str = ""
     publishes_port: bool = False
     protected: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
@@ -293,7 +294,7 @@ def draw_restore_points(seed: int, *, size: str = SMALL, coordinators: int = 0) 
         ),
         volumes=volumes,
         database=database,
-        has_worker=random.random() < 0.15,
+        worker=random.choices(("", "released", "unchanged"), (8, 1, 1))[0],
         publishes_port=random.random() < 0.1,
         protected=protectable[: random.randint(0, 2)] if servers > 1 else (),
         commands=tuple(command for command in RELEASE_COMMANDS if random.random() < 0.25),

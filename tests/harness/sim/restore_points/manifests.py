@@ -42,7 +42,7 @@ class Version:
 
 
 def find_version(spec: TaskSpec | WorkloadSpec) -> Version | None:
-    """Return None for the database."""
+    """Return None for a service that no release changes."""
     return Version(int(spec.env["VERSION"]), spec.env["BEHAVIOR"]) if "VERSION" in spec.env else None
 
 
@@ -53,8 +53,10 @@ def build_project(project: RestorePoints, version: Version, setting: int) -> str
         services["db"] = _build_database(project)
     if project.migrator == "job":
         services["migrate"] = _build_client(project, version, "migrate", "NEVER")
-    if project.has_worker:
+    if project.worker:
         services["worker"] = _build_client(project, version, "work", "ALWAYS")
+    if project.worker == "unchanged":
+        services["worker"] |= {"image": "registry.example.com/worker:1", "env": {}}
     return "\n---\n".join(_build_manifest(name, spec) for name, spec in services.items())
 
 

@@ -202,7 +202,7 @@ class ReleaseScenario:
         if healthy.get("web") != version or (world.project.database and "db" not in healthy):
             return f"{version} is deployed, but the healthy services are {healthy}"
         workloads = {program.task.workload for program in world.programs.running.values()}
-        if world.project.has_worker and "worker" not in workloads:
+        if world.project.worker and "worker" not in workloads:
             return "the worker does not run"
         return "" if world.programs.answered_s > since_s else "the site answers no visitor"
 

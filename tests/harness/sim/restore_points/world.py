@@ -59,7 +59,7 @@ class ProjectWorld(StandbyWorld):
         return self.map_versions()["web"]
 
     def map_versions(self) -> dict[str, Version]:
-        """Return the deployed version of each service except the database. They differ after a partial rollback."""
+        """Return the deployed version of each released service. They differ after a partial rollback."""
         records = filter(is_compose_service, (workload.record for workload in self.truth.workloads.values()))
         return {record.name: version for record in records if (version := find_version(record.spec))}
 
