@@ -55,7 +55,7 @@ class MountWatch:
 
     def list_writes(self, now_s: float) -> list[Write]:
         """Return the writes since the previous call."""
-        writes = {}
+        writes: dict[str, Write] = {}
         for descriptor in self._read_events():
             with suppress(OSError):
                 path, status = os.readlink(f"/proc/self/fd/{descriptor}"), os.fstat(descriptor)
