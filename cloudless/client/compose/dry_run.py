@@ -100,7 +100,7 @@ def dry_run_deployment(
 def _build_point_request(
     prepared: PreparedProject, placeholders: Mapping[str, Manifest], differences: Sequence[Difference]
 ) -> PlanRestorePointRequest:
-    manifests = strip_missing_references(prepared.conversion, prepared.cluster.inventory) | placeholders
+    manifests = {**strip_missing_references(prepared.conversion, prepared.cluster.inventory), **placeholders}
 
     def list_workloads(image_source: str) -> list[str]:
         selected = (difference for difference in differences if difference.image_source == image_source)

@@ -40,7 +40,12 @@ export class RolloutTracker {
       return { state: "pending", reason: "not-started", message: "Waiting for the services that it depends on." };
     }
     this._generation = Number(response.outcome.generation);
-    const { outcome, lastCrash } = response;
+    const { outcome, lastCrash, pageError } = response;
+    if (outcome.state === "succeeded" && pageError) {
+      const result = Number(pageError.status) ? `returns status ${pageError.status}` : "does not respond";
+      const message = `The page ${pageError.page} ${result}.`;
+      return { state: pageError.isOverdue ? "failed" : "pending", reason: "not-serving", message };
+    }
     return outcome.state === "pending" && lastCrash
       ? { ...outcome, reason: "restarting", message: `A new task has crashed: ${lastCrash}` }
       : outcome;

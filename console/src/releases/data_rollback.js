@@ -69,7 +69,7 @@ export function followDataRollback(namespace, { order, volumes }, followServices
     }
     services = followServices();
     element.append(services.element, buttonRow(undo));
-    return h("p", {}, `The data of ${volumes.join(", ")} has been restored.`);
+    return h("p", {}, `These volumes have been restored: ${volumes.join(", ")}`);
   }
 
   return { element, end: () => [progress, services].forEach((part) => part?.end()) };
