@@ -25,6 +25,7 @@ from cloudless.core.compose.releases.restore_points.rollback_requests import (
     require_stored,
     select_point,
     start_rollback,
+    warn_about_newer_data,
 )
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
@@ -164,7 +165,7 @@ class ReleaseHandlers:
             message = f"restore release {target_number} with the restore point of release {release.number}"
             change = with_puts(change, self._access.event("VolumeRevertRequested", f"namespace/{namespace}", message))
         response = _build_response(view, project, plan, dry_run=request.dry_run)
-        response["notes"] += tuple(list_data_notes(view, project, release))
+        response["notes"] += (*list_data_notes(view, project, release), *warn_about_newer_data(view, project, rollback))
         return WriteDecision(change, _add_data(view, namespace, response, rollback, get_point(release), now_ms))
 
     def _plan(

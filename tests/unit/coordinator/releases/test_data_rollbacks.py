@@ -80,6 +80,19 @@ async def test_the_plan_names_a_reachable_volume_that_is_not_restored(tmp_path):
 
 
 @virtually
+async def test_the_plan_warns_about_an_earlier_release_without_a_point(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.set_level("0.14")
+        await shop.up(app())
+        await shop.up(app(version=2))
+        await shop.set_level("0.15")
+        await shop.up(app(version=3))
+        (note,) = (await shop.roll_back_data(number=1, dry_run=True, wait_s=0)).notes
+        assert note.startswith("release 2 changed the image of web without a restore point")
+        assert not (await shop.roll_back_data(dry_run=True, wait_s=0)).notes
+
+
+@virtually
 async def test_a_repeated_request_follows_the_first(tmp_path):
     async with run_data_shop(tmp_path) as shop:
         await shop.up(app())

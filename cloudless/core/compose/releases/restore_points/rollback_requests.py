@@ -9,7 +9,7 @@ from cloudless.core import keys
 from cloudless.core.compose.releases.restore_points.data_access import list_engines, list_reaching, list_written_volumes
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan
 from cloudless.core.compose.releases.rollback_target import select_target
-from cloudless.core.compose.releases.services import list_services
+from cloudless.core.compose.releases.services import get_service_name, list_services
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import ComposeProjectRecord, DataRollback, PointState, ReleaseSummary, RestorePoint
 from cloudless.core.orchestration.task_inventory import tasks_of
@@ -149,3 +149,18 @@ def list_data_notes(view: View, project: ComposeProjectRecord, release: ReleaseS
     earlier = next(iter(list_unrepaired(project)), release)
     if earlier.number < release.number and is_recorded(view, project.namespace, get_point(earlier)):
         yield f"release {earlier.number} may have changed the data too; to undo that, add `--to {earlier.number - 1}`"
+
+
+def warn_about_newer_data(view: View, project: ComposeProjectRecord, request: DataRollback) -> Iterator[str]:
+    """Name the releases before the point that had none, as in a cluster whose upgrade was not finished yet."""
+    workloads = get_point(get_release(project, request.point_number)).workloads
+    deployed = list_services(view, project.namespace)
+    services = {get_service_name(deployed[name]) for name in workloads if name in deployed}
+    for release in project.releases:
+        if request.target_number < release.number < request.point_number and release.restore_point is None:
+            updated = (change.service for change in release.changes if any("image" in name for name in change.fields))
+            if service := next((service for service in updated if service in services), ""):
+                yield (
+                    f"release {release.number} changed the image of {service} without a restore point, so the restored "
+                    f"data may be too new for release {request.target_number}"
+                )
