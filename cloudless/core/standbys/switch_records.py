@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.core import keys
+from cloudless.core.backups.volumes.catalog import list_repositories
 from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.backups.wal.failover import find_failover_stream
 from cloudless.core.model import (
@@ -115,13 +116,16 @@ def abort_switch(view: View, group: VolumeGroup, error: str) -> Change:
     return schedule_deletion(view, to_delete, change)
 
 
-def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
+def complete_switch(view: View, group: VolumeGroup, now_ms: int, *, is_lossless: bool = False) -> Change:
     """Point the volumes of a failover or revert to their new directories. The previous directories become copies.
 
-    The caller must ensure that no task still writes to the previous directories.
+    The caller must ensure that no task still writes to the previous directories. `is_lossless` means that a revert sets
+    aside only the changes of a failed release.
     """
     switch = get_switch(group.records[0])
     cause = Cause.FAILOVER if switch.kind is SwitchKind.FAILOVER else Cause.REVERT
+    if is_lossless and all(_can_continue_backups(view, record) for record in group.records):
+        cause = Cause.ROLLBACK
     installations = [_build_installation(view, volume, now_ms) for volume in group.volumes]
     reason = f"{_describe(group, switch)} is complete on node {switch.node_id}"
     replicated = (record for record in group.records if record.protection or find_standby(view, record))
@@ -137,6 +141,17 @@ def complete_switch(view: View, group: VolumeGroup, now_ms: int) -> Change:
 def write_group(group: VolumeGroup, records: Iterable[VolumeRecord], reason: str) -> Change:
     volumes = [replace(volume, record=record) for volume, record in zip(group.volumes, records, strict=True)]
     return write_records(volumes, reason)
+
+
+def _can_continue_backups(view: View, record: VolumeRecord) -> bool:
+    """Return whether no backup or streamed log can contain the changes that a revert sets aside."""
+    repositories = (r for r in list_repositories(view, record.namespace, record.name) if r.volume_id == record.id)
+    return all(
+        repository.wal is None
+        and repository.backup.attempt is None
+        and all(backup.captured_at_ms < get_switch(record).captured_at_ms for backup in repository.snapshots)
+        for repository in repositories
+    )
 
 
 def _build_installation(view: View, volume: StoredVolume, now_ms: int) -> Installation:

@@ -21,11 +21,12 @@ from cloudless.core.volumes.volume_lookup import StoredVolume, monotonic_timesta
 
 
 class Cause(Enum):
-    """UPGRADE includes the rollback of a data upgrade."""
+    """ROLLBACK is a revert that loses no write. UPGRADE includes the rollback of a data upgrade."""
 
     MOVE = auto()
     FAILOVER = auto()
     REVERT = auto()
+    ROLLBACK = auto()
     RESTORE = auto()
     UNDO = auto()
     UPGRADE = auto()
@@ -49,6 +50,7 @@ _CARRIED_OVER = {
     Cause.MOVE: {_Part.BACKUPS, _Part.RESTORE, _Part.FAILED_RESTORE, _Part.SWITCH, _Part.REPLACED_ID},
     Cause.FAILOVER: {_Part.OLD_DIRECTORY, _Part.BACKUPS, _Part.RESTORE, _Part.SWITCH},
     Cause.REVERT: {_Part.OLD_DIRECTORY, _Part.SWITCH},
+    Cause.ROLLBACK: {_Part.OLD_DIRECTORY, _Part.BACKUPS, _Part.SWITCH},
     Cause.RESTORE: {_Part.OLD_DIRECTORY, _Part.RESTORE},
     Cause.UNDO: {_Part.OLD_DIRECTORY, _Part.RESTORE},
     Cause.UPGRADE: {_Part.OLD_DIRECTORY},

@@ -3,11 +3,14 @@
 import pytest
 
 from cloudless.coordinator.standbys.storage_interface import CopyOrder, PoolSnapshot
-from cloudless.core.model import PointState, TaskState
+from cloudless.core.backups.volumes.catalog import list_repositories, repository_key
+from cloudless.core.model import BackupRepository, PointState, TaskState, VolumeSnapshot
 from cloudless.core.model.node_condition import DISK_PRESSURE, NodeCondition
+from cloudless.core.model.storage.wal_archive import WalArchive
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.registry_images.adoption import plan_workload_adoption
 from cloudless.core.tasks.registry_digests import read_digests
+from cloudless.core.volumes.volume_lookup import find_volume
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
 from tests.unit.coordinator.releases.auto_rollback_fixtures import (
@@ -240,3 +243,23 @@ async def test_the_data_of_a_failed_release_expires(tmp_path, monkeypatch):
         assert len(shop.list_leftovers()) == 1
         await CLOCK.sleep(60)
         assert shop.list_leftovers() == []
+
+
+@pytest.mark.parametrize(
+    ("age_ms", "wal", "continues"), [(60_000, None, True), (0, None, False), (60_000, WalArchive(), False)]
+)
+@virtually
+async def test_backups_continue_unless_they_may_contain_the_failed_data(tmp_path, age_ms, wal, continues):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="slow"))
+        failed_id = find_volume(shop.view, "shop", "content").record.id
+        backup = VolumeSnapshot(id="b", captured_at_ms=CLOCK.wall_ms() - age_ms)
+        repository = BackupRepository(
+            namespace="shop", id="r", target="s3", volume="content", volume_id=failed_id, snapshots=(backup,), wal=wal
+        )
+        await shop.put(repository_key(repository), repository)
+        await report(shop, "web", state=TaskState.BACKOFF, retries=2)
+        restored_id = find_volume(shop.view, "shop", "content").record.id
+        assert restored_id != failed_id
+        assert list_repositories(shop.view)[0].volume_id == (restored_id if continues else failed_id)

@@ -237,12 +237,14 @@ def _switch(
         label=f"the rollback to release {request.target_number}",
         expires_at_ms=now_ms + FAILED_DATA_MS if request.is_automatic else 0,
     )
-    switches = [_switch_volumes(view, group, template, now_ms) for group in groups]
+    switches = [_switch_volumes(view, group, request, template, now_ms) for group in groups]
     change = merge_changes(*switches, *_reset_progress(view, project, plan))
     return RollbackStep(change, replace(plan, history=replace(plan.history, project=switched)))
 
 
-def _switch_volumes(view: View, group: VolumeGroup, template: UndoSnapshot, now_ms: int) -> Change:
+def _switch_volumes(
+    view: View, group: VolumeGroup, request: DataRollback, template: UndoSnapshot, now_ms: int
+) -> Change:
     records: list[VolumeRecord] = []
     expired: dict[str, str] = {}
     for record in group.records:
@@ -250,7 +252,8 @@ def _switch_volumes(view: View, group: VolumeGroup, template: UndoSnapshot, now_
         records.append(updated)
         expired |= dict.fromkeys(dropped_ids, record.node_id)
     volumes = tuple(replace(volume, record=record) for volume, record in zip(group.volumes, records, strict=True))
-    return schedule_deletion(view, expired, complete_switch(view, VolumeGroup(volumes), now_ms))
+    completion = complete_switch(view, VolumeGroup(volumes), now_ms, is_lossless=request.is_automatic)
+    return schedule_deletion(view, expired, completion)
 
 
 def _reset_progress(view: View, project: ComposeProjectRecord, plan: RollbackPlan) -> Iterator[Change]:
