@@ -35,7 +35,9 @@ class WaitReporter:
         self._histories: dict[str, _ReasonHistory] = {}
 
     def unmute(self) -> None:
+        """Report the reasons again after an outage, whose own reason has the empty subject."""
         self._muted_until_s.clear()
+        self._histories = {subject: history for subject, history in self._histories.items() if not subject}
 
     def report(self, reasons: Mapping[str, str], now_s: float) -> None:
         pending = {subject: reason for subject, reason in reasons.items() if reason}

@@ -12,7 +12,7 @@ from cloudless.core.model import PointState, StartCondition, TaskProgress, TaskS
 from cloudless.core.orchestration.node_downtime import REMOVED_S, node_downtime_s
 from cloudless.core.orchestration.task_inventory import Occupant, tasks_of
 from cloudless.core.state.cluster_view import Task, View
-from cloudless.core.state.releases import find_project, find_release, is_compose_service
+from cloudless.core.state.releases import find_project, find_release, get_release_revision, is_compose_service
 
 
 def is_awaited_job(view: View, record: WorkloadRecord) -> bool:
@@ -35,9 +35,21 @@ def list_own_migrations(view: View, record: WorkloadRecord) -> list[Task]:
         task
         for task in tasks_of(view, record.namespace, record.name)
         if get_progress(task).is_working
-        and (task.desired.run or task.desired.task_generation == record.task_generation)
+        and (task.desired.run or _is_new(view, record, task))
         and node_downtime_s(view, task.desired.node_id, {}) != REMOVED_S
     ]
+
+
+def _is_new(view: View, record: WorkloadRecord, task: Task) -> bool:
+    """A service that works but never passes its health check must not delay the later releases of other services."""
+    if task.desired.task_generation != record.task_generation:
+        return False
+    project = find_project(view, record.namespace) if is_compose_service(record) else None
+    if project is None:
+        return True
+    newest = project.releases[-1]
+    is_changed = newest.auto_rollback is not None and record.name in newest.auto_rollback.workloads
+    return is_changed or task.desired_create_revision > get_release_revision(view, record.namespace, newest.number)
 
 
 def find_migration(view: View, record: WorkloadRecord) -> Task | None:

@@ -54,6 +54,7 @@ class ReleaseWait:
         self._history = ListReleasesResponse()
         self._selection = ""
         self._shown_point = ""
+        self._has_shown_restore = False
         self._shown_output: set[str] = set()
 
     def is_monitored(self) -> bool:
@@ -135,6 +136,9 @@ class ReleaseWait:
                 report(f"another command has created release {later.number}, which replaces release {self._number}")
                 self._release, self._number = later, later.number
         self._report_point()
+        if self._is_restoring_data and not self._has_shown_restore:
+            self._has_shown_restore = True
+            report(describe_progress(self._history.data_rollback))
         has_failed = self._release.auto_rollback.state in (*_FAILED, pb.AUTO_ROLLBACK_STATE_WAITING)
         return has_failed or lacks_required_point(self._release)
 

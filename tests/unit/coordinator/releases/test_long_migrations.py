@@ -6,6 +6,9 @@ import pytest
 
 from cloudless.core import keys
 from cloudless.core.model import DataRollback, PointState, RestorePoint, TaskProgress, TaskState
+from cloudless.core.monitoring.cluster_problem import CRITICAL
+from cloudless.core.monitoring.problems.catalog import build_problem
+from cloudless.core.monitoring.problems.workloads.recent_releases import name_recent_releases
 from cloudless.core.orchestration.migrations import describe_ongoing_work, find_data_operation_end_ms
 from cloudless.core.state.releases import find_project
 from cloudless.rpc.v1 import workload_pb2
@@ -84,6 +87,24 @@ async def test_a_release_is_no_longer_failed_once_its_migration_has_begun(tmp_pa
         assert shop.list_statuses() == {1: "HEALTHY", 2: "FAILED"}
         await report(shop, "web", progress=TaskProgress.VOLUME)
         assert shop.list_statuses() == DEPLOYING
+
+
+@virtually
+async def test_the_work_of_an_unchanged_service_does_not_delay_a_rollback(tmp_path):
+    async with run_shop(tmp_path) as shop:
+        await shop.up(service("web"), service("worker"))
+        await report(shop, "worker", progress=TaskProgress.DATABASE, **FAILING)
+        await shop.up(service("web", 2, "crash"), service("worker"))
+        assert map_versions(shop) == {"web": 1, "worker": 1}
+
+
+@virtually
+async def test_an_outage_during_a_migration_does_not_suggest_a_rollback(tmp_path):
+    async with run_shop(tmp_path) as shop:
+        await start_migration(shop)
+        outage = build_problem("workload-degraded", "shop/web", "web is down", "Restart it.", severity=CRITICAL)
+        (problem,) = name_recent_releases(shop.view, [outage])
+        assert problem.fix.startswith("Wait for the migration")
 
 
 @virtually

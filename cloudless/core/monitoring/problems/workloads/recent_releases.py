@@ -7,7 +7,9 @@ from dataclasses import replace
 
 from cloudless.core.model import ReleaseKind
 from cloudless.core.monitoring.cluster_problem import CRITICAL, ClusterProblem
+from cloudless.core.monitoring.problem_actions import build_action
 from cloudless.core.monitoring.problems.release_problems import build_rollback_action
+from cloudless.core.orchestration.migrations import find_migration
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project, is_compose_service
 
@@ -35,6 +37,10 @@ def _name_release(view: View, problem: ClusterProblem) -> ClusterProblem:
     workload = view.workloads.get((namespace, name))
     if problem.kind not in _APPLICATION_FAILURES or workload is None or not is_compose_service(workload.record):
         return problem
+    if find_migration(view, workload.record) is not None:
+        logs = build_action("workload logs", namespace, name)
+        fix = f"Wait for the migration, because stopping it can leave the data half migrated. Run {logs} to follow it."
+        return replace(problem, fix=fix, actions=(logs,))
     project = find_project(view, namespace)
     if project is None or not any(release.has_succeeded for release in project.releases[:-1]):
         return problem
