@@ -99,7 +99,7 @@ class Programs:
         program.is_listening, program.is_healthy = True, behavior != NEVER_READY
         if behavior != BRIEFLY_READY:
             return None
-        await asyncio.sleep(self._random.uniform(0.3, 2.5))
+        await asyncio.sleep(self._random.uniform(1.0, 2.3))
         return 1
 
     async def _migrate(self, program: Program) -> int:

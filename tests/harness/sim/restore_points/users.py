@@ -20,7 +20,7 @@ from tests.harness.sim.restore_points.world import ProjectWorld
 ATTEMPTS = 5
 TIMEOUT_S = 3.0
 RETRY_S = 0.5
-BEHAVIOR_WEIGHTS = (2, 4, 5, 2, 1, 2)
+BEHAVIOR_WEIGHTS = (2, 4, 5, 4, 1, 2)
 
 
 class ProjectUsers:
