@@ -11,7 +11,7 @@ from cloudless.rpc.v1.workload_pb2 import PlannedWorkload
 
 _ADVICE = (
     "; to avoid the interruption, set `deploy.update_config.order: start-first` if two versions can safely use the "
-    "service's data at the same time"
+    "service's data at the same time, but the data of a failed release is then never restored automatically"
 )
 
 

@@ -11,7 +11,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_reverted
 from cloudless.core.state.restore_points import find_active_rollback, find_point_release, is_recorded, list_unrepaired
 from cloudless.core.text.backup_labels import format_backup_time
-from cloudless.core.text.folder_names import describe_volume_name
+from cloudless.core.text.restore_points import describe_volumes
 
 
 class DataWarning(NamedTuple):
@@ -34,7 +34,7 @@ def find_data_warning(view: View, project: ComposeProjectRecord) -> DataWarning 
     changed = next((release for release in reversed(list_unrepaired(project)) if release.number > target_number), None)
     if changed is None or (point := changed.restore_point) is None:
         return None
-    names = ", ".join(map(describe_volume_name, (*point.volumes, *point.omitted)))
+    names = describe_volumes((*point.volumes, *point.omitted))
     message = f"release {changed.number} may have changed the data in {names}"
     release = find_point_release(project, target_number)
     if release is None or release.restore_point is None or not is_recorded(view, namespace, release.restore_point):

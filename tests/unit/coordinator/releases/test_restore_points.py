@@ -105,7 +105,7 @@ async def test_a_failed_retry_with_the_same_image_warns_about_the_first_attempt(
         await shop.up(app(version=2, mode="slow"))
         await shop.up(app(version=2, mode="crash"))
         warning = await shop.get_warning()
-        assert (warning.number, warning.message) == (3, "release 2 may have changed the data in content")
+        assert (warning.number, warning.message) == (3, "release 2 may have changed the data in volume content")
         assert COMMAND in warning.fix
 
 
@@ -181,7 +181,7 @@ async def test_a_built_image_continues_without_a_point_and_the_failure_says_so(t
         shop.disk.free_copies = 0
         await shop.up(app(version=2, mode="crash", image="app:1"))
         assert get_release(shop, 2).restore_point.state is PointState.FAILED
-        assert (await shop.get_warning()).message.endswith("in content, and there is no restore point")
+        assert (await shop.get_warning()).message.endswith("in volume content, and there is no restore point")
 
 
 @virtually
