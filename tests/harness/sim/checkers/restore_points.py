@@ -45,7 +45,8 @@ class WritesKept(Checker):
 class AllOrNone(Checker):
     """One transaction restores the code and all volumes, from one point.
 
-    Only the large volume may be left out. An automatic revert then requires that the failed release has not changed it.
+    Only the large volume may be left out, unless it is protected. An automatic revert then requires that the failed
+    release has not changed it.
     """
 
     def on_Stored(self, stored: Stored) -> None:
@@ -58,21 +59,21 @@ class AllOrNone(Checker):
     def on_Restored(self, restored: Restored) -> None:
         world, rollback = self.world, restored.rollback
         skipped = {volume.name for volume in world.list_volumes()} - restored.switches.keys()
-        if rollback is None or skipped - {LARGE_VOLUME}:
+        omittable = {
+            volume.name for volume in world.list_volumes() if volume.name == LARGE_VOLUME and not volume.protection
+        }
+        if rollback is None or skipped - omittable:
             raise self.refuse(f"{sorted(restored.switches)} are restored without {sorted(skipped)}")
         if world.map_versions() != world.versions[rollback.target_number]:
             raise self.refuse(f"the data of release {rollback.target_number} is restored with {world.map_versions()}")
-        origins = [switch.new.origin for switch in restored.switches.values() if switch.new.origin]
-        fresh = {origin.snapshot.id for origin in origins if self._is_unused(origin, restored)}
+        directories = (switch.new for switch in restored.switches.values())
+        fresh = {new.origin.snapshot.id for new in directories if new.origin and new.periods == new.origin.content}
         if len(fresh) > 1:
             raise self.refuse(f"the volumes are restored from different snapshots: {sorted(fresh)}")
         for write in world.list_current_writes() if restored.is_automatic else ():
             if write.release >= rollback.point_number:
                 raise self.refuse(f"an automatic revert leaves {write} of the failed release")
         self._record_coverage(restored, has_omitted=bool(skipped))
-
-    def _is_unused(self, origin: Any, restored: Restored) -> bool:
-        return any(s.new.origin is origin and s.new.periods == origin.content for s in restored.switches.values())
 
     def _record_coverage(self, restored: Restored, *, has_omitted: bool) -> None:
         volumes = [switch.after for switch in restored.switches.values()]
