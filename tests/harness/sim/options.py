@@ -285,7 +285,7 @@ def draw_restore_points(seed: int, *, size: str = SMALL, coordinators: int = 0) 
     drawn, random = draw_faults(seed, size=size), Random(f"restore-points-{seed}")
     servers = coordinators or (3 if seed % 3 == 0 else 1)
     database = random.choice(("", "n1", f"n{servers}"))
-    volumes = ("files",) if not database or random.random() < 0.85 else ()
+    volumes: tuple[str, ...] = ("files",) if not database or random.random() < 0.85 else ()
     volumes += (LARGE_VOLUME,) if random.random() < 0.25 else ()
     protectable = (DATABASE_VOLUME, *volumes[:1]) if database else volumes[:1]
     project = RestorePoints(

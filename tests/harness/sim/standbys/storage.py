@@ -16,7 +16,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from cloudless.coordinator.standbys.storage_interface import Disk, PoolSnapshot
+from cloudless.coordinator.standbys.storage_interface import CopyOrder, Disk, PoolSnapshot
 from cloudless.core.backups.volumes.replay_result import ReplayResult
 from cloudless.core.model import HeldVolume
 from cloudless.core.model.storage.wal_archive import WalStream
@@ -68,6 +68,9 @@ class SimStandbyStorage:
                     agent.captured_s.setdefault((snapshot.volume_id, snapshot.id), agent.host.clock.monotonic_s())
 
         await self._call(disk, capture, f"captures {[(item.volume_id, item.id) for item in snapshots]}, final={final}")
+
+    async def copy(self, disk: Disk, orders: Sequence[CopyOrder], *, dry_run: bool = False) -> Sequence[PoolSnapshot]:
+        raise AssertionError("only the release of a Compose project may copy a volume")
 
     async def transfer(
         self,
