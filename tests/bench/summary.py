@@ -158,6 +158,20 @@ SUMMARY = (
         "pgbench runs with 8 clients at scale 10, three times for one minute in each mode. Both hosts and the backup "
         "target share its disk and CPUs, so single runs vary widely."
     )),
+    Layout(("restore_points",), "Restore points",
+        "The benchmark releases a one-line change of a shop with PostgreSQL, a migration job, a worker and three "
+        "volumes, while a visitor places orders.", (
+        Table(("Measurement", "15 MB of tables", "5 GB of tables"), (
+            ("Time that the first restore point adds", "small_first", "large_first"),
+            ("Time that a later restore point adds", "small_later", "large_later"),
+            ("Slowest order during a release", "small_longest", "large_longest"),
+            ("Failed orders", "small_failures", "large_failures"),
+        )),
+    ), method=(
+        "The volumes are on ext4, so they are copied. The time ends when the route serves the new version. It is "
+        "compared with the same shop on host paths, which gets no restore point. An order changes few of the "
+        "database's files, and a later point copies only those."
+    )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (
         Table(("Measurement", "1 GB", "5 GB", "200,000 files of 1 kB"), (
