@@ -12,13 +12,12 @@ from dataclasses import replace
 from cloudless.core.model import ReleaseStatus, UndoSnapshot, VolumeRecord
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE
 from cloudless.core.plan import Change
-from cloudless.core.standbys.groups import find_directory
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_project
 from cloudless.core.state.restore_points import list_unrepaired
 from cloudless.core.volumes.deletions import schedule_deletion
 from cloudless.core.volumes.standby_state import find_switch
-from cloudless.core.volumes.volume_lookup import StoredVolume, write_records
+from cloudless.core.volumes.volume_lookup import StoredVolume, find_copies, write_records
 
 SNAPSHOTS_MAX = 5
 COPIES_MAX = 3
@@ -93,9 +92,9 @@ def map_dropped_directories(view: View, before: VolumeRecord, after: VolumeRecor
     newer than the record, because tasks may have used it before the cluster state was restored from a backup.
     """
     dropped = (snapshot for snapshot in before.undo_snapshots if snapshot not in after.undo_snapshots)
-    ids = (snapshot.directory_id for snapshot in dropped if snapshot.expires_at_ms or _is_copy(snapshot))
-    directories = filter(None, (find_directory(view, before.node_id, id) for id in ids if id != before.id))
-    return {held.id: before.node_id for held in directories if held.created_at_ms <= before.created_at_ms}
+    ids = {snapshot.directory_id for snapshot in dropped if snapshot.expires_at_ms or _is_copy(snapshot)} - {before.id}
+    copies = (copy for copy in find_copies(view, before.namespace, before.name) if copy.held.id in ids)
+    return {copy.held.id: copy.node_id for copy in copies if copy.held.created_at_ms <= before.created_at_ms}
 
 
 def _is_copy(snapshot: UndoSnapshot) -> bool:

@@ -26,28 +26,29 @@ def schedule_deletion(
     IDs that an agent has already processed are dropped from the lists. The lists of an unreachable node are kept,
     because the node may have volumes that it has not reported.
     """
-    puts, preconditions = [*change.puts], [*change.preconditions]
+    puts, preconditions = {put.key: put for put in change.puts}, [*change.preconditions]
     for node_id in sorted(set(nodes_by_volume.values()) & view.nodes.keys()):
-        node = view.nodes[node_id]
+        node, key = view.nodes[node_id], keys.node_spec(node_id)
+        pending = puts[key].record if key in puts else node.spec
+        assert isinstance(pending, NodeSpec)
         live = {volume.id for volume in node.info.volumes} if node.info is not None else set()
         stored = live | {entry.volume.id for entry in node.info.trash} if node.info is not None else live
-        to_purge = [id for id in node.spec.deleted_volumes if id in stored or not node.reachable]
-        to_trash = [id for id in node.spec.trashed_volumes if id in live or not node.reachable]
+        to_purge = [id for id in pending.deleted_volumes if id in stored or not node.reachable]
+        to_trash = [id for id in pending.trashed_volumes if id in live or not node.reachable]
         (to_trash if retain else to_purge).extend(
             id for id, owner_id in sorted(nodes_by_volume.items()) if owner_id == node_id
         )
-        earlier = (entry for entry in node.spec.trashed_hostnames if entry.volume_id in stored or not node.reachable)
+        earlier = (entry for entry in pending.trashed_hostnames if entry.volume_id in stored or not node.reachable)
         hostnames = {entry.volume_id: entry for entry in (*earlier, *_list_hostnames(view, to_trash))}
         spec = replace(
-            node.spec,
+            pending,
             deleted_volumes=tuple(dict.fromkeys(to_purge)),
             trashed_volumes=tuple(id for id in dict.fromkeys(to_trash) if id not in to_purge),
             trashed_hostnames=tuple(entry for id, entry in hostnames.items() if id not in to_purge),
         )
-        key = keys.node_spec(node_id)
-        puts.append(PutRecord(key, spec))
+        puts[key] = PutRecord(key, spec)
         preconditions.append(Precondition(key, node.spec_revision))
-    return replace(change, puts=tuple(puts), preconditions=tuple(preconditions))
+    return replace(change, puts=tuple(puts.values()), preconditions=tuple(dict.fromkeys(preconditions)))
 
 
 def dismiss_copies(view: View, namespace: str, name: str, change: Change) -> Change:

@@ -113,13 +113,17 @@ def delete(
 
     The node retains the data if it can, unless `purge` is set. `purge` also applies to volumes that are already
     deleted. If the name refers to several sets of data, the node or the ID must select exactly one. The copies of a
-    deleted volume remain, and do not block a new volume. Raises NotFound or Conflict.
+    deleted volume remain, except the data of a failed release, and do not block a new volume. Raises NotFound or
+    Conflict.
     """
     stored = find_volume(view, namespace, name)
     if stored is not None:
         require_allowed(stored.record, VolumeRequest.DELETE)
     deleted = trash.find_deleted(view, namespace, name) if purge else []
-    selected = select_data([*_list_data(view, namespace, name), *deleted], node_id, volume_id)
+    existing = _list_data(view, namespace, name)
+    expiring = {data.id: data.node_id for data in existing if data.expires_at_ms}
+    candidates = (data for data in existing if volume_id or data.id not in expiring)
+    selected = select_data([*candidates, *deleted], node_id, volume_id)
     if stored is not None and not stored.record.node_id and not node_id and not volume_id:
         selected = []  # The volume was already released, so delete only its record and keep the copies.
     if len(selected) > 1:
@@ -146,7 +150,7 @@ def delete(
         _require_unused(view, name, data.id, data.node_id, "deleted", hint)
     change = schedule_deletion(view, {data.id: data.node_id}, change, retain=not purge)
     if change.deletes:
-        change = dismiss_copies(view, namespace, name, change)
+        change = dismiss_copies(view, namespace, name, schedule_deletion(view, expiring, change))
     undoable = not purge and trash.is_undoable(view, data)
     subject = {COPY: "the copy of volume", DELETED: "the deleted volume"}.get(data.state, "volume")
     reason = f"delete {subject} {name} on {data.node_id}{'' if undoable else ' permanently'}"

@@ -72,7 +72,8 @@ def find_data(
         return PersistentVolume(
             namespace=wanted.namespace, name=wanted.name, state=response.volume.state, drive=response.volume.drive
         )
-    candidates = [volume for volume in (response.volume, *response.copies, *deleted) if volume.id]
+    copies = (copy for copy in response.copies if wanted.id or not copy.expires_at_ms)  # Those go with the volume.
+    candidates = [volume for volume in (response.volume, *copies, *deleted) if volume.id]
     matches = select_data(candidates, wanted.node_id, wanted.id)
     if len(matches) > 1:
         raise build_ambiguity_error(

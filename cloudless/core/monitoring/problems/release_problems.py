@@ -34,8 +34,10 @@ from cloudless.core.state.releases import (
 )
 from cloudless.core.state.restore_points import find_active_rollback
 from cloudless.core.tasks.task_template import same_task_template
+from cloudless.core.text.restore_points import SKIP_SETTING
 
 FAILED, ROLLED_BACK = "failed", "rolled-back"
+_POINT_FIX = f"Remove the cause and deploy again, or add {SKIP_SETTING} to deploy without a restore point."
 
 
 def find_release_problems(view: View, may_see: Callable[[str], bool]) -> Iterator[ClusterProblem]:
@@ -69,6 +71,12 @@ def _find_release_problem(view: View, project: ComposeProjectRecord) -> ClusterP
     outcome, reason = _describe_outcome(view, project, failed, affected)
     diagnosis = _suggest_diagnosis(view, project, failed, affected, is_restored=reason == ROLLED_BACK)
     fix, actions = _suggest_fix(project, affected[0], diagnosis, may_roll_back=failed is newest and reason == FAILED)
+    if (point := failed.restore_point) is not None and point.is_required and point.error:
+        outcome, fix, actions = (
+            f", and was not started, because its restore point failed: {point.error}",
+            _POINT_FIX,
+            [],
+        )
     if warning := find_data_warning(view, project):
         outcome, fix, actions = f"{outcome}; {warning.message}", f"{warning.fix} {fix}", [warning.action, *actions]
     return build_problem(

@@ -14,6 +14,7 @@ from cloudless.core.orchestration.runs.status import needs_pre_deploy
 from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import is_compose_service, is_rollback
 from cloudless.core.state.restore_points import find_point
+from cloudless.core.text.restore_points import SKIP_SETTING
 from cloudless.core.volumes.claims import list_stored_volumes
 
 
@@ -46,7 +47,7 @@ def describe_point_failure(view: View, record: WorkloadRecord, has_started: Call
         return ""
     return (
         f"the restore point has failed: {point.error}; fix the cause and deploy again, or set "
-        "`x-cloudless: {rollout: {requireSnapshot: false}}` to start without one"
+        f"{SKIP_SETTING} to start without one"
     )
 
 

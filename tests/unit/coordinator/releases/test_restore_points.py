@@ -10,6 +10,7 @@ from cloudless.core.model.storage.wal_archive import WalArchive
 from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.core.registry_images.adoption import plan_workload_adoption
 from cloudless.core.tasks.registry_digests import read_digests
+from cloudless.core.volumes import lifecycle_operations
 from cloudless.core.volumes.volume_lookup import find_volume
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
@@ -169,6 +170,8 @@ async def test_a_release_with_a_registry_image_does_not_start_without_its_point(
         assert sorted(shop.started) == ["web"] * (1 + free_copies) + ["worker"]
         assert "the disk is full" in get_release(shop, 2).reason
         assert "requireSnapshot" in get_release(shop, 2).reason
+        (problem,) = find_release_problems(shop.view, lambda _: True)
+        assert "was not started, because its restore point failed" in problem.message
         await shop.up(app(version=2, rollout={"requireSnapshot": False}))
         assert map_versions(shop)["web"] == 2
 
@@ -263,3 +266,15 @@ async def test_backups_continue_unless_they_may_contain_the_failed_data(tmp_path
         restored_id = find_volume(shop.view, "shop", "content").record.id
         assert restored_id != failed_id
         assert list_repositories(shop.view)[0].volume_id == (restored_id if continues else failed_id)
+
+
+@virtually
+async def test_the_data_of_a_failed_release_is_deleted_with_its_volume(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="crash"))
+        await shop.remove("web")
+        failed_id, current_id = shop.disk.directories
+        change = lifecycle_operations.delete(shop.view, "shop", "content", CLOCK.wall_ms()).change
+        (spec,) = (put.record for put in change.puts)
+        assert (spec.trashed_volumes, spec.deleted_volumes) == ((current_id,), (failed_id,))
