@@ -10,7 +10,6 @@ import click
 from click.core import ParameterSource
 
 from cloudless.cli.options.confirmation import is_interactive
-from cloudless.client.operations.timeouts import DefaultTimeout
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -36,6 +35,8 @@ def wait_timeout_option(default_s: float) -> Callable[[_Command], _Command]:
 
 def _read_wait_timeout(ctx: click.Context, parameter: click.Parameter, timeout_s: float) -> float:
     """Let the default timeout outlast a migration. Without a terminal, nobody could interrupt an unlimited wait."""
+    from cloudless.client.operations.timeouts import DefaultTimeout
+
     if ctx.get_parameter_source(parameter.name or "") is not ParameterSource.DEFAULT:
         return timeout_s
     return DefaultTimeout(timeout_s, math.inf) if is_interactive() else DefaultTimeout(timeout_s)

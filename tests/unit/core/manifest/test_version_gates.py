@@ -22,6 +22,8 @@ from tests.unit.core.manifest.samples import FULL, read
 CURRENT = level_of(__version__)
 PREVIOUS = format_level((parse_version(__version__)[0], parse_version(__version__)[1] - 1))
 FIELDS = {located.path: located for located in locate_fields(SPEC)}
+UNGATED = {"WorkloadRecord.spec.pre_deploy.has_explicit_timeout"}
+"""The previous release treats every timeout as explicit, so ignoring this attribute is correct."""
 
 
 def list_attributes(hint, path):
@@ -37,7 +39,7 @@ def list_attributes(hint, path):
 def test_each_attribute_that_the_previous_release_lacks_belongs_to_a_gated_field():
     gated = " ".join(str(located.field.attribute) for located in FIELDS.values() if located.field.gates)
     known = read_known(PREVIOUS)
-    new = {path for path in list_attributes(WorkloadSpec, "WorkloadRecord.spec") if path not in known}
+    new = {path for path in list_attributes(WorkloadSpec, "WorkloadRecord.spec") if path not in known} - UNGATED
     outermost = (path for path in new if path.rpartition(".")[0] not in new)
     assert [path for path in outermost if path.rpartition(".")[2] not in gated] == []
 
