@@ -67,8 +67,8 @@ RESTORE_POINT_BUGS = (
         worker="released",
     ),
     _bug(
-        "the data that a user has set aside expires at once",
-        "SetAsideKept",
+        "the data that a user has replaced expires at once",
+        "DisplacedKept",
         Patch(f"{_STEPS}:_switch", "if request.is_automatic else 0", "if request.is_automatic else now_ms"),
     ),
     _bug(

@@ -86,7 +86,7 @@ class ProgressSampler:
         }
 
     def _take_sample(self, shared_ids: Collection[str], offset_s: float) -> Sample:
-        """Runs in a thread, where `offset_s` converts the system's monotonic time to that of the agent's clock."""
+        """Runs in a thread, where `offset_s` converts the system's monotonic time to the time of the agent's clock."""
 
         def read_clock() -> float:
             return time.monotonic() + offset_s

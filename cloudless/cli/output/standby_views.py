@@ -98,7 +98,7 @@ def describe_copy(volume: PersistentVolume, copy: PersistentVolume) -> tuple[str
     if copy.id == volume.restore.displaced_id:
         text += "\nwas in use until the last restore or undo"
     if copy.snapshot_number:
-        text += f"\nwas set aside by a rollback with data, and is undo snapshot {copy.snapshot_number}"
+        text += f"\nwas replaced by a rollback with data, and is undo snapshot {copy.snapshot_number}"
     if copy.expires_at_ms:
         text += f"\nexpires {format_expiry(copy)}"
     return "Copy", text

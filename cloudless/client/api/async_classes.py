@@ -357,7 +357,7 @@ class AsyncCompose:
         Args:
             to: The number of the release to restore. Default: the last healthy release before the newest release.
             with_data: Also restore the data that the release last had, from the restore point of the following
-                release. Later writes are set aside in a copy. No further confirmation is needed.
+                release. Later writes remain only in a copy. No further confirmation is needed.
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.

@@ -235,7 +235,7 @@ class Compose(SessionBound):
         Args:
             to: The number of the release to restore. Default: the last healthy release before the newest release.
             with_data: Also restore the data that the release last had, from the restore point of the following
-                release. Later writes are set aside in a copy. No further confirmation is needed.
+                release. Later writes remain only in a copy. No further confirmation is needed.
             dry_run: Return the changes without making them.
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
@@ -280,7 +280,7 @@ class Compose(SessionBound):
             replaced=result.replaced_number,
             volumes=tuple(result.data.volumes),
             data_time=to_datetime(result.data.captured_at_ms) if with_data else None,
-            set_aside=float(result.data.set_aside_s),
+            reverted_seconds=float(result.data.reverted_s),
             stopped_services=tuple(result.data.stopped_services),
             notes=tuple(result.notes),
         )

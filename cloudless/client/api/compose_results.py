@@ -130,7 +130,7 @@ class ComposeRollback:
         replaced: The number of the newest release before the rollback. Restore it to undo the rollback.
         volumes: With `with_data`, the restored volumes.
         data_time: With `with_data`, the time that the data is restored to.
-        set_aside: With `with_data`, the number of seconds whose writes are set aside in a copy.
+        reverted_seconds: With `with_data`, the number of seconds whose writes remain only in a copy.
         stopped_services: With `with_data`, the services that stop for the restore.
         notes: Descriptions of what is not restored. The text may change between releases.
     """
@@ -141,7 +141,7 @@ class ComposeRollback:
     replaced: int | None = None
     volumes: tuple[str, ...] = ()
     data_time: datetime | None = None
-    set_aside: float = 0.0
+    reverted_seconds: float = 0.0
     stopped_services: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 

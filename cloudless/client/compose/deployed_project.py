@@ -42,7 +42,7 @@ def list_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]
 
 def list_image_volume_copies(client: Client, namespace: str) -> list[PersistentVolume]:
     """Return the leftover copies of the volumes that were created automatically for `VOLUME` paths. These copies remain
-    on nodes that previously ran a service. The data that a rollback has set aside is not a leftover.
+    on nodes that previously ran a service. The data that a rollback has replaced is not a leftover.
     """
     from cloudless.core.volumes.names import IMAGE_VOLUME
 

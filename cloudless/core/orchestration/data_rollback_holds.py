@@ -16,7 +16,7 @@ _HOLDING_PHASES = (DataRollbackPhase.DRAINING, DataRollbackPhase.STOPPING, DataR
 
 
 def describe_rollback_hold(view: View, record: WorkloadRecord) -> Wait:
-    """Return why a workload must have no task, or "". A failed version stops at once, before it can become ready."""
+    """Return why a workload must have no task, or "". A failed version stops early, before it can become ready."""
     project = find_project(view, record.namespace)
     request = project.data_rollback if project is not None else None
     if project is None or request is None:

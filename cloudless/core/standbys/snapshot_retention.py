@@ -88,7 +88,7 @@ def plan_expiry(view: View, volume: StoredVolume, now_ms: int) -> Change | None:
 def map_dropped_directories(view: View, before: VolumeRecord, after: VolumeRecord) -> dict[str, str]:
     """Return the node of each directory that belonged to a dropped snapshot.
 
-    The data that a user's rollback has set aside remains as an ordinary copy of the volume. So does a directory that is
+    The data that a user's rollback has replaced remains as an ordinary copy of the volume. So does a directory that is
     newer than the record, because tasks may have used it before the cluster state was restored from a backup.
     """
     dropped = (snapshot for snapshot in before.undo_snapshots if snapshot not in after.undo_snapshots)

@@ -119,8 +119,8 @@ def abort_switch(view: View, group: VolumeGroup, error: str) -> Change:
 def complete_switch(view: View, group: VolumeGroup, now_ms: int, *, is_lossless: bool = False) -> Change:
     """Point the volumes of a failover or revert to their new directories. The previous directories become copies.
 
-    The caller must ensure that no task still writes to the previous directories. `is_lossless` means that a revert sets
-    aside only the changes of a failed release.
+    The caller must ensure that no task still writes to the previous directories. `is_lossless` means that a revert
+    removes only the changes of a failed release.
     """
     switch = get_switch(group.records[0])
     cause = Cause.FAILOVER if switch.kind is SwitchKind.FAILOVER else Cause.REVERT
@@ -144,7 +144,7 @@ def write_group(group: VolumeGroup, records: Iterable[VolumeRecord], reason: str
 
 
 def _can_continue_backups(view: View, record: VolumeRecord) -> bool:
-    """Return whether no backup or streamed log can contain the changes that a revert sets aside."""
+    """Return whether no backup or streamed log can contain the changes that a revert removes."""
     repositories = (r for r in list_repositories(view, record.namespace, record.name) if r.volume_id == record.id)
     return all(
         repository.wal is None

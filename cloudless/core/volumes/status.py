@@ -23,7 +23,7 @@ class VolumeStatus:
     0 if there is no record. `restore` is the state of the last restore from a backup.
     `drive` is the location of a volume on a network drive, or "" for a volume on a node's disk. `move` is the state of
     the last move. `deleted_at_ms` and `expires_at_ms` are set for a volume in a node's trash. A copy that
-    a rollback with data has set aside is the undo snapshot `snapshot_number`, and may have `expires_at_ms` too.
+    a rollback with data has replaced is the undo snapshot `snapshot_number`, and may have `expires_at_ms` too.
     """
 
     namespace: str

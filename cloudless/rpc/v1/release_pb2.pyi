@@ -270,15 +270,15 @@ class RestoredData(_message.Message):
     POINT_NUMBER_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     CAPTURED_AT_MS_FIELD_NUMBER: _builtins.int
-    SET_ASIDE_S_FIELD_NUMBER: _builtins.int
+    REVERTED_S_FIELD_NUMBER: _builtins.int
     STOPPED_SERVICES_FIELD_NUMBER: _builtins.int
     order: _builtins.str
     """Identifies the request. See DataRollback.order."""
     point_number: _builtins.int
     """The release whose restore point is restored."""
     captured_at_ms: _builtins.int
-    set_aside_s: _builtins.int
-    """The writes of this many seconds are set aside in a copy of each volume."""
+    reverted_s: _builtins.int
+    """The writes of this many seconds remain only in a copy of each volume."""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -292,12 +292,12 @@ class RestoredData(_message.Message):
         point_number: _builtins.int = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
         captured_at_ms: _builtins.int = ...,
-        set_aside_s: _builtins.int = ...,
+        reverted_s: _builtins.int = ...,
         stopped_services: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "order", b"order", "point_number", b"point_number", "set_aside_s", b"set_aside_s", "stopped_services", b"stopped_services", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured_at_ms", b"captured_at_ms", "order", b"order", "point_number", b"point_number", "reverted_s", b"reverted_s", "stopped_services", b"stopped_services", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -80,7 +80,7 @@ class PersistentVolume(_message.Message):
     path: _builtins.str
     """The relative bind mount of a Compose project that this volume stores, such as ./db."""
     snapshot_number: _builtins.int
-    """Set for a copy that a rollback with data has set aside. It is the number of the undo snapshot that uses the copy."""
+    """Set for a copy that a rollback with data has replaced. It is the number of the undo snapshot that uses the copy."""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The tasks that use the volume."""

@@ -10,7 +10,7 @@ import { live } from "../ui/live.js";
 
 /**
  * A RestoredData message.
- * @typedef {{order: string, volumes: string[], capturedAtMs: string, setAsideS: string, stoppedServices: string[]}} Data
+ * @typedef {{order: string, volumes: string[], capturedAtMs: string, revertedS: string, stoppedServices: string[]}} Data
  * @typedef {{element: HTMLElement, end: () => void}} Progress
  */
 
@@ -26,15 +26,15 @@ export function hasPoint({ restorePoint: point }) {
 }
 
 /** @param {Data} data */
-export function describeData({ volumes, capturedAtMs, setAsideS, stoppedServices }) {
-  const minutes = Math.max(1, Math.ceil(Number(setAsideS) / 60));
-  const period = minutes > MINUTES_MAX ? duration(Number(setAsideS)) : count(minutes, "minute");
+export function describeData({ volumes, capturedAtMs, revertedS, stoppedServices }) {
+  const minutes = Math.max(1, Math.ceil(Number(revertedS) / 60));
+  const period = minutes > MINUTES_MAX ? duration(Number(revertedS)) : count(minutes, "minute");
   return [
     factList(
       ["Restored volumes", volumes.join(", ")],
       ["Restore point", moment(capturedAtMs)],
       ["Stopped for the restore", stoppedServices.join(", ")]),
-    notice("odd", `The writes of the last ${period} are set aside in a copy, so you can undo this rollback.`),
+    notice("odd", `The writes of the last ${period} are reverted; they stay in a copy, so you can undo this rollback.`),
   ];
 }
 

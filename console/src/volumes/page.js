@@ -157,7 +157,7 @@ function copyPanel(volume, rows, offer) {
 // A volume records only its last restore and its unacknowledged failovers, so the origin of other copies is unknown.
 function describeCopy(volume, { id, createdAtMs, snapshotNumber, expiresAtMs }) {
   if (snapshotNumber) {
-    return [`The data that a rollback has set aside, which is snapshot ${snapshotNumber}`,
+    return [`The data that a rollback has replaced, which is snapshot ${snapshotNumber}`,
       detail(expiresAtMs && `It expires at ${moment(expiresAtMs)}.`)];
   }
   const failover = volume?.failovers.find(({ displacedId }) => displacedId === id);

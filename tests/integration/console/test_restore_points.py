@@ -49,7 +49,7 @@ def test_a_rollback_restores_the_data_and_can_be_undone(team, tmp_path):
     wait_for_text(page, "Restore point of data")
     click(page, "Roll back to release 1")
     click(page, "Restore the data too")
-    wait_for_text(page, "are set aside in a copy")
+    wait_for_text(page, "they stay in a copy")
     assert audit(page, "dialog plan with data") == []
     submit(page, "Roll back with data")
     wait_for_text(page, "Release 3 is complete")

@@ -54,7 +54,7 @@ def history() -> None:
 @click.option(
     "--with-data",
     is_flag=True,
-    help="Also restore the data that the release last had. Later writes are set aside in a copy.",
+    help="Also restore the data that the release last had. Later writes remain only in a copy.",
 )
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @click.option("--run-jobs", is_flag=True, help="Run completed jobs, such as migrations, again.")

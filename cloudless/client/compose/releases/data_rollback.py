@@ -40,15 +40,15 @@ def describe_plan(data: RestoredData) -> Iterator[str]:
         f"data: restore {describe_volumes(data.volumes)} to {format_backup_time(data.captured_at_ms)}, the restore "
         f"point of release {data.point_number}"
     )
-    yield f"data: {describe_set_aside(data)} are set aside in a copy, so you can undo this rollback"
+    yield f"data: {describe_reverted_writes(data)} are reverted; they stay in a copy, so you can undo this rollback"
     if data.stopped_services:
         yield f"these services stop for the restore: {', '.join(data.stopped_services)}"
 
 
-def describe_set_aside(data: RestoredData) -> str:
-    minutes = -(-data.set_aside_s // 60)
+def describe_reverted_writes(data: RestoredData) -> str:
+    minutes = -(-data.reverted_s // 60)
     if minutes > _MINUTES_MAX:
-        return f"the writes of the last {format_duration(data.set_aside_s)}"
+        return f"the writes of the last {format_duration(data.reverted_s)}"
     return f"the writes of the last {f'{minutes} minutes' if minutes > 1 else 'minute'}"
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.releases.data_rollback import describe_plan, describe_set_aside, wait_until_switched
+from cloudless.client.compose.releases.data_rollback import describe_plan, describe_reverted_writes, wait_until_switched
 from cloudless.client.compose.releases.history import describe_change, get_newest_number, list_releases
 from cloudless.client.compose.releases.release_wait import describe_rollback, wait_for_project
 from cloudless.client.compose.safeguards.risk_review import RiskReview
@@ -163,7 +163,7 @@ def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
 def _build_confirmation(namespace: str, plan: RestoreReleaseResponse) -> Confirmation:
     return Confirmation(
         namespace=namespace,
-        problem=f"the rollback would set aside {describe_set_aside(plan.data)}",
+        problem=f"the rollback would revert {describe_reverted_writes(plan.data)}",
         question=f"Restore release {plan.restored_number} with its data?",
     )
 

@@ -260,7 +260,7 @@ def _add_data(
         "point_number": rollback.point_number,
         "volumes": point.volumes,
         "captured_at_ms": point.captured_at_ms,
-        "set_aside_s": max(0, now_ms - point.captured_at_ms) // 1000,
+        "reverted_s": max(0, now_ms - point.captured_at_ms) // 1000,
         "stopped_services": [get_service_name(services[name]) for name in running if name in stopped],
     }
     folder_changes = [change for change in response["folder_changes"] if change["name"] not in point.volumes]

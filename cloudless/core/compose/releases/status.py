@@ -50,7 +50,7 @@ def evaluate_release(view: View, namespace: str, summary: ReleaseSummary, now_ms
             reason = summary.reason if _has_stored_cause(summary) else describe_failure(state, failure)
             summary = replace(summary, failed_workload=state.record.name)
             return _with_status(view, namespace, summary, ReleaseStatus.FAILED, reason)
-    if summary.is_monitored and any(state.migrations for state in running):  # It may have failed before the work began.
+    if summary.is_monitored and any(state.migrations for state in running):  # It may have failed before that work.
         summary = replace(summary, status=ReleaseStatus.DEPLOYING, reason="", failed_workload=None)
     # Stopping a broken service or scaling it to 0 must not make its release healthy.
     changed = {change.service for change in summary.changes}

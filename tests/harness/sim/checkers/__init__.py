@@ -16,7 +16,7 @@ from tests.harness.sim.checkers.network import AddressesKept
 from tests.harness.sim.checkers.nodes import HealthyNodesStay
 from tests.harness.sim.checkers.placement import PlacementKept
 from tests.harness.sim.checkers.requests import AcknowledgedSurvive, AnsweredInTime, OneEffect, ReadsFresh
-from tests.harness.sim.checkers.restore_points import AllOrNone, PointsPrecede, SetAsideKept, VersionsApart, WritesKept
+from tests.harness.sim.checkers.restore_points import AllOrNone, PointsPrecede, DisplacedKept, VersionsApart, WritesKept
 from tests.harness.sim.checkers.revisions import Forward, NeverServedBack, SameDigest
 from tests.harness.sim.checkers.rollouts import DeadlineKept, PauseKept, RolledBackOnce, SurgeKept
 from tests.harness.sim.checkers.schedules import DueTimesKept, RunsExecutedOnce
@@ -88,7 +88,7 @@ def checkers_for(options: Options) -> tuple[type[Checker], ...]:
             JournalFirst,
         )
     if options.restore_points:
-        return (WritesKept, AllOrNone, VersionsApart, SetAsideKept, PointsPrecede, StartedOnce, JournalFirst)
+        return (WritesKept, AllOrNone, VersionsApart, DisplacedKept, PointsPrecede, StartedOnce, JournalFirst)
     if options.schedules:
         of_replicas = (SlotsFilledOnce, HealthyTasksStay, FloorKept, MovesKept, OneEffect, AcknowledgedSurvive)
         return (DueTimesKept, RunsExecutedOnce, *(checker for checker in ALL if checker not in of_replicas))

@@ -130,7 +130,7 @@ class VersionsApart(Checker):
             raise self.refuse(f"task {task.id} runs {version} on restored data")
 
 
-class SetAsideKept(Checker):
+class DisplacedKept(Checker):
     """Until the next release, a copy has the writes that a manual rollback has removed. The undo brings them back."""
 
     def __init__(self, world: Any) -> None:
@@ -153,7 +153,7 @@ class SetAsideKept(Checker):
         for name, switch in restored.switches.items():
             if switch.before.id not in world.hosts[switch.before.node_id].disk.volumes:
                 raise self.refuse(
-                    f"directory {switch.before.id}, which has the writes to {name} that were set aside, is gone"
+                    f"directory {switch.before.id}, which has the writes to {name} that were reverted, is gone"
                 )
 
     def _check_undo(self, undone: Restored) -> None:

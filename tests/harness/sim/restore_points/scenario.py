@@ -228,7 +228,7 @@ class ReleaseScenario:
             origins = {id: pool.directories[id].origin for id in world.hosts[node_id].disk.volumes}
             # A standby becomes a copy if its primary is offline after a revert.
             ids = {id for id, origin in origins.items() if origin is None or origin.snapshot.undo}
-            if forgotten := ids - kept_ids - world.set_aside_ids:
+            if forgotten := ids - kept_ids - world.displaced_ids:
                 return f"node {node_id} still has the unrecorded directories {sorted(forgotten)}"
             for key, capture in pool.captures.items():
                 if capture.snapshot.undo and all(key != (snapshot.source_id, snapshot.id) for snapshot in recorded):

@@ -35,7 +35,7 @@ _FINAL_PHASES = (DataRollbackPhase.COMPLETED, DataRollbackPhase.FAILED)
 class ProjectWorld(StandbyWorld):
     """`versions` has the result of `map_versions` for each release. `step` is the current step, or "".
 
-    `set_aside_ids` lists the directories that users have displaced, which stay until they delete them.
+    `displaced_ids` lists the directories that users have displaced, which stay until they delete them.
     """
 
     def __init__(self, options: Options, *, keep_trace: bool = False) -> None:
@@ -46,7 +46,7 @@ class ProjectWorld(StandbyWorld):
         self.programs = Programs(self)
         self.versions: dict[int, dict[str, Version]] = {}
         self.step = ""
-        self.set_aside_ids: set[str] = set()
+        self.displaced_ids: set[str] = set()
         self._writes: list[Write] = []
         self._template_releases: dict[tuple[str, int], int] = {}
 
@@ -135,7 +135,7 @@ class ProjectWorld(StandbyWorld):
         if switches:
             restored = Restored(switches, self.get_project().data_rollback)
             if not restored.is_automatic:
-                self.set_aside_ids.update(switch.before.id for switch in switches.values())
+                self.displaced_ids.update(switch.before.id for switch in switches.values())
             self.tell(restored)
 
     def _track_project(self, project: ComposeProjectRecord) -> None:

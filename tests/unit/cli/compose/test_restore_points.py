@@ -59,9 +59,9 @@ def progress(phase, **fields):
     return {"data_rollback": order | fields}
 
 
-def answer_data_rollback(coordinator, set_aside_s=700):
+def answer_data_rollback(coordinator, reverted_s=700):
     data = {"order": "o", "point_number": 2, "volumes": ["db", "media"], "stopped_services": ["db", "web"]}
-    data |= {"captured_at_ms": 1_800_000_000_000, "set_aside_s": set_aside_s}
+    data |= {"captured_at_ms": 1_800_000_000_000, "reverted_s": reverted_s}
     response = RestoreReleaseResponse(restored_number=1, replaced_number=2, number=3, data=data, notes=["a note"])
     coordinator.answer(rpc_catalog.RESTORE_RELEASE_WITH_DATA, response)
 
@@ -130,9 +130,9 @@ def test_history_shows_points_and_restored_data(coordinator, compose):
     assert rows[0].endswith("rollback to release 2, with data")
 
 
-@pytest.mark.parametrize(("set_aside_s", "period"), [(20, "minute"), (700, "12 minutes"), (90_000, "1d1h")])
-def test_the_plan_says_what_is_set_aside(coordinator, compose, set_aside_s, period):
-    answer_data_rollback(coordinator, set_aside_s)
+@pytest.mark.parametrize(("reverted_s", "period"), [(20, "minute"), (700, "12 minutes"), (90_000, "1d1h")])
+def test_the_plan_says_what_is_reverted(coordinator, compose, reverted_s, period):
+    answer_data_rollback(coordinator, reverted_s)
     done = compose(*WITH_DATA, "--dry-run")
     assert done.stdout == "release 1 with its data would be restored as release 3\n"
     for text in ("volumes db, media to 2027-01-15T08:00:00Z", f"last {period} are", "restore: db, web", "a note"):

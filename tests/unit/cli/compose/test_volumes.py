@@ -238,8 +238,8 @@ def test_up_names_an_image_volume_that_a_service_has_left_behind(compose, cluste
     copy = {"namespace": "shop", "name": "db.image-volumes.0", "id": "old", "node_id": "h2", "state": "COPY"}
     coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=[copy]))
     assert "warning: node h2 still stores a leftover copy of volume db.image-volumes.0" in compose(*UP).stderr
-    set_aside = {**copy, "snapshot_number": 2}
-    coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=[set_aside]))
+    reverted = {**copy, "snapshot_number": 2}
+    coordinator.answer(rpc_catalog.LIST_VOLUMES, rpc_catalog.LIST_VOLUMES.response(volumes=[reverted]))
     assert "leftover" not in compose(*UP).stderr
 
 

@@ -210,12 +210,17 @@ def test_a_rollback_to_a_different_volume_must_be_accepted(fake, compose):
 
 
 def test_a_rollback_with_data_needs_no_further_confirmation(fake, compose):
-    data = {"order": "o", "volumes": ["data"], "captured_at_ms": 1000, "set_aside_s": 90}
+    data = {"order": "o", "volumes": ["data"], "captured_at_ms": 1000, "reverted_s": 90}
     restore, history = rpc_catalog.RESTORE_RELEASE_WITH_DATA, rpc_catalog.LIST_RELEASES
     fake[0].answer(restore, restore.response(restored_number=1, replaced_number=2, number=3, data=data))
     fake[0].answer(history, history.response(data_rollback={"order": "o", "phase": "DATA_ROLLBACK_PHASE_COMPLETED"}))
     result = compose.rollback("shop", with_data=True)
-    assert (result.replaced, result.volumes, result.data_time.timestamp(), result.set_aside) == (2, ("data",), 1, 90)
+    assert (result.replaced, result.volumes, result.data_time.timestamp(), result.reverted_seconds) == (
+        2,
+        ("data",),
+        1,
+        90,
+    )
 
 
 @pytest.mark.parametrize("method", ["plan", "up"])

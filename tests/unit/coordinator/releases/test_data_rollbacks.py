@@ -26,7 +26,7 @@ async def test_a_healthy_release_is_rolled_back_with_its_data_and_that_can_be_un
         shop.read("db").append("order")
         shop.seen.clear()
         plan = await shop.roll_back_data(dry_run=True, wait_s=0)
-        assert (plan.data.set_aside_s // 60, list(plan.data.volumes)) in (
+        assert (plan.data.reverted_s // 60, list(plan.data.volumes)) in (
             (4, ["content", "db"]),
             (5, ["content", "db"]),
         )

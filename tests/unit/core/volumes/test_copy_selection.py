@@ -89,7 +89,7 @@ def test_a_copy_of_a_disk_is_not_deleted_instead_of_the_volume_nor_the_other_way
     assert delete(view, *PLACE, 1).node_ids == (volume.node_id,)
 
 
-def test_the_copy_that_a_rollback_has_set_aside_is_listed_with_its_snapshot():
+def test_the_copy_that_a_rollback_has_replaced_is_listed_with_its_snapshot():
     stage = DataStage.holding()
     volume = stage.volume()
     snapshot = UndoSnapshot(number=3, id="s", source_id="failed", directory_id="failed", expires_at_ms=DAY_MS)

@@ -67,7 +67,7 @@ def list_point_groups(view: View, namespace: str, point: RestorePoint) -> list[V
 
 
 def build_options(request: DataRollback, point: RestorePoint) -> RollbackOptions:
-    """The files of a restored folder are those of the restored release, so its sync deletes nothing."""
+    """A restored folder already has the files of the restored release, so its sync deletes nothing."""
     return RollbackOptions(
         number=request.target_number,
         run_jobs=request.run_jobs,

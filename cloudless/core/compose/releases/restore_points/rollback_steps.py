@@ -257,7 +257,7 @@ def _switch_volumes(
 
 
 def _reset_progress(view: View, project: ComposeProjectRecord, plan: RollbackPlan) -> Iterator[Change]:
-    """Forget what other versions have done to the data that is set aside.
+    """Forget what other versions have done to the data that is replaced.
 
     Otherwise, a waiting rollout would fill the empty slots with the newer version, and a retry would skip its steps.
     """
