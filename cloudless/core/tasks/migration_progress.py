@@ -76,7 +76,7 @@ class Write(NamedTuple):
 class TcpCounters(NamedTuple):
     """The totals of a connection, and the times of its latest events. Only segments with data are counted.
 
-    `has_replied` is the kernel's interactive mode, which starts when the task answers data immediately, and ends when it
+    `has_replied` is the kernel's interactive mode, which starts when the task answers data quickly, and ends when it
     does not.
     """
 

@@ -16,7 +16,7 @@ from tests.harness.sim.checkers.network import AddressesKept
 from tests.harness.sim.checkers.nodes import HealthyNodesStay
 from tests.harness.sim.checkers.placement import PlacementKept
 from tests.harness.sim.checkers.requests import AcknowledgedSurvive, AnsweredInTime, OneEffect, ReadsFresh
-from tests.harness.sim.checkers.restore_points import AllOrNone, PointsPrecede, DisplacedKept, VersionsApart, WritesKept
+from tests.harness.sim.checkers.restore_points import AllOrNone, DisplacedKept, PointsPrecede, VersionsApart, WritesKept
 from tests.harness.sim.checkers.revisions import Forward, NeverServedBack, SameDigest
 from tests.harness.sim.checkers.rollouts import DeadlineKept, PauseKept, RolledBackOnce, SurgeKept
 from tests.harness.sim.checkers.schedules import DueTimesKept, RunsExecutedOnce
