@@ -164,13 +164,14 @@ SUMMARY = (
         Table(("Measurement", "15 MB of tables", "5 GB of tables"), (
             ("Time that the first restore point adds", "small_first", "large_first"),
             ("Time that a later restore point adds", "small_later", "large_later"),
+            ("Time until a later release is served", "small_serving", "large_serving"),
             ("Slowest order during a release", "small_longest", "large_longest"),
             ("Failed orders", "small_failures", "large_failures"),
         )),
     ), method=(
-        "The volumes are on ext4, so they are copied. The time ends when the route serves the new version. It is "
-        "compared with the same shop on host paths, which gets no restore point. An order changes few of the "
-        "database's files, and a later point copies only those."
+        "The volumes are on ext4, so they are copied. A point adds the time from the release's commit to the start of "
+        "its rollout, during which the old version serves. An order changes few of the database's files, and a later "
+        "point copies only those."
     )),
     Layout(("backup",), "Volume backups",
         "An agent backs up the volume of a running task to an empty repository on the same disk, and restores it.", (

@@ -53,17 +53,14 @@ class Visit(NamedTuple):
 
 
 class Shop(Project):
-    """With `host_dir`, the data is in host paths instead of volumes, so the releases have no restore point."""
-
-    def __init__(self, directory: Path, compose: Command, proxy: tuple[str, int], host_dir: Path | None = None) -> None:
+    def __init__(self, directory: Path, compose: Command, proxy: tuple[str, int]) -> None:
         super().__init__(directory, IMAGE, 0, compose, proxy[0])
         self.use_route(proxy[1])
         self._proxy = proxy
         (directory / "db").mkdir()
         (directory / "db/Dockerfile").write_text(f"FROM {IMAGE}\nSTOPSIGNAL SIGINT\n")
-        sources = {name: str(host_dir / name) if host_dir else name for name in VOLUMES}
-        volumes = {} if host_dir else dict.fromkeys(VOLUMES)
-        (directory / "compose.yaml").write_text(json.dumps({"services": _build_services(sources), "volumes": volumes}))
+        project = {"services": _build_services(), "volumes": dict.fromkeys(VOLUMES)}
+        (directory / "compose.yaml").write_text(json.dumps(project))
 
     def fill_database(self, size_mb: int) -> None:
         scale = max(1, round(size_mb / _PGBENCH_SCALE_MB))
@@ -104,27 +101,27 @@ class Shop(Project):
         return False
 
 
-def _build_services(sources: dict[str, str]) -> dict[str, Any]:
+def _build_services() -> dict[str, Any]:
     environment = {"PATH": PATH, "PGHOST": "db", "PGUSER": "postgres"}
     app = {"build": ".", "environment": environment, "depends_on": {"db": {"condition": "service_healthy"}}}
     return {
         "web": app
         | {
             "command": _build_command(_WEB),
-            "volumes": [f"{sources['uploads']}:/uploads"],
+            "volumes": ["uploads:/uploads"],
             "deploy": {"update_config": {"order": "start-first"}},
             "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
             "x-cloudless": {"ingress": [{"host": ROUTE_HOST, "port": 8000, "tls": "none"}]},
         },
         "migrate": app | {"command": ["psql", "--command=create table if not exists orders (id serial)"]},
-        "backup": app | {"command": _build_command(_IDLE), "volumes": [f"{sources['backups']}:/backups"]},
+        "backup": app | {"command": _build_command(_IDLE), "volumes": ["backups:/backups"]},
         "db": {
             "build": "db",
             "command": _build_command(_DATABASE),
             "environment": environment | {"PGHOST": "127.0.0.1", "PGDATA": "/data/pg"},
             "expose": [5432],
             "healthcheck": {"test": "pg_isready", "interval": "5s", "start_period": "60s"},
-            "volumes": [f"{sources['data']}:/data"],
+            "volumes": ["data:/data"],
         },
     }
 

@@ -1,7 +1,7 @@
 """Measure how much time a restore point adds to a one-line release of a shop, while a visitor places orders.
 
-The shop runs on one node, whose volumes are in the temporary directory and outside the pool. The baseline is the same
-shop with its data in host paths, which no restore point contains. The time ends when the route serves the new version.
+The shop runs on one node, whose volumes are in the temporary directory and outside the pool. A point adds the time from
+the release's commit to the start of its rollout, because the gate holds everything else meanwhile.
 
 `--only small` and `--only large` select a database size. `--quick` reduces the large database to 100 MB.
 """
@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import statistics
 import subprocess
 import tempfile
 from contextlib import closing
@@ -19,6 +18,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cloudless.agent.state.volumes import RESTORE_POINTS
+from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, LIST_RELEASES
+from cloudless.rpc.v1.release_pb2 import ListReleasesRequest
+from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest
 from tests.bench.bench import Bench, Lacking
 from tests.bench.deploy.laptop import LAPTOP, prepare_tools
 from tests.bench.deploy.shop import VOLUMES, Shop, Visit
@@ -40,6 +42,7 @@ _CALM_S = 2.0
 
 
 class Release(NamedTuple):
+    waiting_s: float
     serving_s: float
     visits: list[Visit]
 
@@ -71,55 +74,52 @@ def _measure_inside(
         import_image(laptop)
         cloudless = ours.command("compose", **tools, DOCKER_HOST=laptop.host)
         compose = Command(engines.net.command_at(LAPTOP, list(cloudless.words)), cloudless.environment)
-        proxy, host_dir = (engines.net.host_of(NODES[0]), agent.ports["http"]), cluster.root / "host-paths"
-        for name in VOLUMES:
-            (host_dir / name).mkdir(parents=True)
-
-        shop = Shop(laptop.root / "baseline", compose, proxy, host_dir)
-        releases = _measure_shop(bench, "baseline", shop, SMALL_MB, None)
-        figures = [Figure("baseline", "time for a release without a restore point", "s", _list_times(releases))]
-        baseline_s = statistics.median(_list_times(releases))
+        proxy, figures = (engines.net.host_of(NODES[0]), agent.ports["http"]), []
         for name, size_mb in sizes_mb.items():
-            shop = Shop(laptop.root / name, compose, proxy)
-            releases = _measure_shop(bench, name, shop, size_mb, agent.data_dir / RESTORE_POINTS)
-            figures += _build_figures(name, size_mb, releases, baseline_s)
+            releases = _measure_shop(bench, cluster, name, Shop(laptop.root / name, compose, proxy), size_mb)
+            figures += _build_figures(name, size_mb, releases)
         return figures
 
 
-def _measure_shop(bench: Bench, name: str, shop: Shop, size_mb: int, copies_dir: Path | None) -> list[Release]:
+def _measure_shop(bench: Bench, cluster: LocalCluster, name: str, shop: Shop, size_mb: int) -> list[Release]:
     """The shops use the same route, so only one of them exists at a time."""
     shop.deploy()
     shop.fill_database(size_mb)
-    releases = []
+    releases, copies_dir = [], cluster.processes[NODES[0]].data_dir / RESTORE_POINTS
     for _ in range(1 + (_LARGE_ROUNDS if name == "large" else bench.rounds)):
-        earlier = set(copies_dir.glob("*@*")) if copies_dir else set()
+        earlier = set(copies_dir.glob("*@*"))
         os.sync()
         wait_until_idle()
         with shop.take_orders() as visits:
             deployment = shop.deploy()
-        if copies_dir and len(set(copies_dir.glob("*@*")) - earlier) != len(VOLUMES):
+        if len(set(copies_dir.glob("*@*")) - earlier) != len(VOLUMES):
             raise RuntimeError(f"the release did not copy all volumes:\n{deployment.output}")
         if bench.verbose:
             bench.say(f"output:\n{deployment.output}")
         order_count = sum(visit.has_succeeded for visit in visits)
-        bench.say(f"{name}: serving after {deployment.serving_s:.2f} s, {order_count} of {len(visits)} orders taken")
-        releases.append(Release(deployment.serving_s, visits))
+        waiting_s = _measure_wait_s(cluster, name)
+        bench.say(f"{name}: the point took {waiting_s:.2f} s, {order_count} of {len(visits)} orders taken")
+        releases.append(Release(waiting_s, deployment.serving_s, visits))
     shop.run("down", "--volumes", "--purge", "--yes")
     return releases
 
 
-def _list_times(releases: list[Release]) -> tuple[float, ...]:
-    return tuple(release.serving_s for release in releases)
+def _measure_wait_s(cluster: LocalCluster, namespace: str) -> float:
+    release = cluster.call(LIST_RELEASES, ListReleasesRequest(namespace=namespace)).releases[0]
+    rollout = cluster.call(GET_ROLLOUT, GetRolloutRequest(namespace=namespace, name="migrate")).rollout
+    return (rollout.started_at_ms - release.created_at_ms) / 1000
 
 
-def _build_figures(name: str, size_mb: int, releases: list[Release], baseline_s: float) -> list[Figure]:
-    first_s, *later_s = (serving_s - baseline_s for serving_s in _list_times(releases))
+def _build_figures(name: str, size_mb: int, releases: list[Release]) -> list[Figure]:
+    first_s, *later_s = (release.waiting_s for release in releases)
+    serving_s = tuple(release.serving_s for release in releases[1:])
     failures = sum(not visit.has_succeeded for release in releases for visit in release.visits)
     longest_s = tuple(max(visit.duration_s for visit in release.visits) for release in releases)
     tables = f"{size_mb:,} MB of tables"
     return [
         Figure(f"{name}_first", f"time that the first restore point adds, {tables}", "s", (first_s,), GOALS[name]),
         Figure(f"{name}_later", f"time that a later restore point adds, {tables}", "s", tuple(later_s), GOALS[name]),
+        Figure(f"{name}_serving", f"time until a later release is served, {tables}", "s", serving_s),
         Figure(f"{name}_failures", f"failed orders during the releases, {tables}", "", (failures,), at_most(0)),
         Figure(f"{name}_longest", f"slowest order during a release, {tables}", "s", longest_s),
     ]
