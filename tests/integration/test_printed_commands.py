@@ -37,7 +37,6 @@ NOT_RUN = {
     r"cloudless etcd ": "inspects this host and may download etcd: tests/unit/etcd",
     r"s3://|snapshot (save|restore|verify)": "needs a bucket or restores a member: test_backups",
     r"volume (adopt|get|release|move)": "needs a volume with data: tests/unit/coordinator/api/test_volumes.py",
-    r"volume (snapshots|revert)": "needs a protected volume: tests/unit/cli/test_volume_undo.py",
     r"volume (protect|unprotect|failover|acknowledge)": "needs a volume and two nodes with Btrfs",
     r"cloudless protect|volume cleanup": "needs a project, a backup target and a cluster with TLS: test_total_loss",
     r"volume clone|preview (enable|disable)": "needs a volume with a standby: test_protected_moves, the site scorecard",

@@ -16,13 +16,13 @@ _HOLDING_PHASES = (DataRollbackPhase.DRAINING, DataRollbackPhase.STOPPING, DataR
 
 
 def describe_rollback_hold(view: View, record: WorkloadRecord) -> Wait:
-    """Return why a workload must have no task, or "". A failed version stops early, before it can become ready."""
+    """Return why a workload must have no task, or "". An unused version stops early, before it can become ready."""
     project = find_project(view, record.namespace)
     request = project.data_rollback if project is not None else None
     if project is None or request is None:
         return NO_WAIT
-    has_failed = request.is_automatic and request.replaced_number == project.releases[-1].number
-    if request.phase not in _HOLDING_PHASES and not (has_failed and has_baseline(view, record.namespace)):
+    is_pending = (request.is_automatic or request.is_active) and request.replaced_number == project.releases[-1].number
+    if request.phase not in _HOLDING_PHASES and not (is_pending and has_baseline(view, record.namespace)):
         return NO_WAIT
     is_new_command = ONE_OFF_ANNOTATION in record.annotations and not view.tasks_of(record.namespace, record.name)
     if record.name not in request.workloads and not is_new_command:

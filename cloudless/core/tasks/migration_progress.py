@@ -194,6 +194,8 @@ def _is_pending(counters: TcpCounters, before: _ConnectionState | None) -> bool:
 
     A request often follows the previous response within one tick of the kernel's clock, and so does a quick response.
     """
+    if not counters.received_segments:  # `received_at_s` is the time of the handshake.
+        return counters.sent_segments > 0
     if counters.sent_at_s != counters.received_at_s:
         return counters.sent_at_s > counters.received_at_s
     if DELAYED_ACK_S[0] <= counters.acknowledged_at_s - counters.sent_at_s <= DELAYED_ACK_S[1]:

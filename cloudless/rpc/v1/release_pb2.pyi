@@ -202,12 +202,15 @@ class RestoreReleaseResponse(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
+    IS_DATA_UNUSED_FIELD_NUMBER: _builtins.int
     restored_number: _builtins.int
     """The release that is restored."""
     replaced_number: _builtins.int
     """The newest release before this request."""
     number: _builtins.int
     """The release that records this rollback, or 0 if the project already matched the restored release."""
+    is_data_unused: _builtins.bool
+    """Set in a dry run if nobody has used the data since the restore point, so RestoreReleaseWithData would lose nothing."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -253,10 +256,11 @@ class RestoreReleaseResponse(_message.Message):
         fields: _abc.Iterable[Global___RestoredField] | None = ...,
         risks: _abc.Iterable[_builtins.str] | None = ...,
         data: Global___RestoredData | None = ...,
+        is_data_unused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "data", b"data", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "risks", b"risks", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "data", b"data", "fields", b"fields", "folder_changes", b"folder_changes", "header", b"header", "is_data_unused", b"is_data_unused", "notes", b"notes", "number", b"number", "replaced_number", b"replaced_number", "restored_number", b"restored_number", "risks", b"risks", "volume_changes", b"volume_changes", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -40,7 +41,7 @@ def history() -> None:
     with options.client() as client:
         verify_target(client, selection, project)
         releases = list_releases(client, namespace, read=options.read())
-    show_list(options, _build_listing(), releases, empty=f"no releases in namespace {namespace}")
+    show_list(options, _build_listing(releases), releases, empty=f"no releases in namespace {namespace}")
 
 
 @click.command("rollback", cls=ProjectCommand)
@@ -98,14 +99,14 @@ def rollback(release: int | None, with_data: bool, dry_run: bool, run_jobs: bool
     elif not result.number:
         text = f"the project already matches release {result.restored_number}"
     else:
-        subject = f"release {result.restored_number}{' with its data' if with_data else ''}"
+        subject = f"release {result.restored_number}{' with its data' if result.HasField('data') else ''}"
         text = f"{subject} {'would be ' if dry_run else ''}restored as release {result.number}"
     # `fields` can contain the values of variables, which must not appear in the logs of CI jobs.
     document = {key: value for key, value in to_plain(result).items() if key not in ("header", "fields")}
     show_result(current(), text, {**document, "dry_run": dry_run})
 
 
-def _build_listing() -> Listing[ReleaseSummary]:
+def _build_listing(releases: Sequence[ReleaseSummary]) -> Listing[ReleaseSummary]:
     from cloudless.cli.output.formats import Column, Listing
     from cloudless.cli.output.serialization import format_enum, to_plain
     from cloudless.client.compose.releases.history import describe_change
@@ -113,11 +114,12 @@ def _build_listing() -> Listing[ReleaseSummary]:
     from cloudless.rpc.v1.objects_pb2 import ReleaseStatus
 
     now_ms = round(time.time() * 1000)
+    restored = {release.restored_point_number for release in releases}
     columns: list[Column[ReleaseSummary]] = [
         Column("RELEASE", lambda release: str(release.number)),
         Column("STATUS", lambda release: format_enum(ReleaseStatus.DESCRIPTOR, release.status)),
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
-        Column("RESTORE POINT", _describe_point, optional=True),
+        Column("RESTORE POINT", lambda release: _describe_point(release, release.number in restored), optional=True),
         Column("COMMIT", _describe_commit),
         Column("BY", lambda release: release.created_by or "-"),
         Column("CHANGES", _summarize_changes),
@@ -134,10 +136,14 @@ def _describe_commit(release: ReleaseSummary) -> str:
     return format_commit(release.source.commit) + suffix or "-"
 
 
-def _describe_point(release: ReleaseSummary) -> str:
+def _describe_point(release: ReleaseSummary, is_restored: bool) -> str:
     from cloudless.client.compose.releases.restore_points import has_point
     from cloudless.rpc.v1.objects_pb2 import POINT_STATE_FAILED, POINT_STATE_PENDING, POINT_STATE_TAKEN
 
+    if is_restored:
+        return "restored"
+    if has_point(release) and release.restored_point_number:
+        return "replaced data"
     if has_point(release):
         return "partial" if release.restore_point.omitted else "yes"
     if release.restore_point.state == POINT_STATE_TAKEN and release.restore_point.volumes:

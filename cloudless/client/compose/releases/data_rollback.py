@@ -35,12 +35,15 @@ def describe_progress(rollback: pb.DataRollback) -> str:
     return f"restoring the data: {rollback.message or _ACTIVITIES[rollback.phase]}"
 
 
-def describe_plan(data: RestoredData) -> Iterator[str]:
+def describe_plan(data: RestoredData, *, is_unused: bool) -> Iterator[str]:
     yield (
         f"data: restore {describe_volumes(data.volumes)} to {format_backup_time(data.captured_at_ms)}, the restore "
         f"point of release {data.point_number}"
     )
-    yield f"data: {describe_reverted_writes(data)} are reverted; they stay in a copy, so you can undo this rollback"
+    if is_unused:
+        yield "data: nobody has used it since, so only the migration is reverted"
+    else:
+        yield f"data: {describe_reverted_writes(data)} are reverted; they stay in a copy, so you can undo this"
     if data.stopped_services:
         yield f"these services stop for the restore: {', '.join(data.stopped_services)}"
 

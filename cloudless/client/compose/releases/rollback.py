@@ -40,6 +40,7 @@ class RollbackOptions:
 
     If `if_newest_release` is set, the rollback is rejected unless that release is still the newest release.
     `with_data` also restores the data that the release last had, which needs a confirmation unless `assume_yes` is set.
+    If nobody has used the data of an unfinished release, it is restored in any case.
     """
 
     timeout_s: float
@@ -66,6 +67,9 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
     )
     restore = RESTORE_RELEASE_WITH_DATA if options.with_data else RESTORE_RELEASE
     preview = client.call(restore, request)
+    if preview.is_data_unused and not options.with_data:
+        # The old code may not run on half-migrated data, and restoring that data loses nothing.
+        restore, preview = RESTORE_RELEASE_WITH_DATA, client.call(RESTORE_RELEASE_WITH_DATA, request)
     # A release that is deployed during the confirmation must not be reverted unseen.
     request.number, request.if_newest_number = preview.restored_number, preview.replaced_number
     kept_folders = _select_folders(client, request, preview.folder_changes)
@@ -78,12 +82,12 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
             warn(str(risk))
         return preview
     RiskReview(client, hooks, namespace, options.accepted_risks).confirm(risks)
-    if options.with_data and not options.assume_yes:
+    if preview.HasField("data") and not (options.assume_yes or preview.is_data_unused):
         hooks.confirm(client, _build_confirmation(namespace, preview))
     request.dry_run = False
     request.accepted_volume_changes.extend(preview.volume_changes)
     result = client.call(restore, request)
-    if options.with_data:
+    if result.HasField("data"):
         wait_until_switched(client, namespace, result, options.timeout_s)
     _wait_until_restored(client, namespace, result, options.timeout_s)
     return result
@@ -153,7 +157,7 @@ def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
     for change in plan.changes:
         report(describe_change(change))
     if plan.HasField("data"):
-        for line in describe_plan(plan.data):
+        for line in describe_plan(plan.data, is_unused=plan.is_data_unused):
             report(line)
     for note in plan.notes:
         if note not in plan.risks:

@@ -27,6 +27,7 @@ from cloudless.core.compose.releases.restore_points.rollback_requests import (
     start_rollback,
     warn_about_newer_data,
 )
+from cloudless.core.compose.releases.restore_points.write_evidence import is_data_unused
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
 from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
 from cloudless.core.compose.releases.status import evaluate_release
@@ -267,10 +268,18 @@ def _add_data(
     return {**response, "data": data, "folder_changes": folder_changes}
 
 
+def _build_details(view: View, project: ComposeProjectRecord, plan: RollbackPlan) -> dict[str, Any]:
+    return {
+        "risks": plan.risks,
+        "fields": _list_restored_fields(view, project.namespace, plan),
+        "is_data_unused": is_data_unused(view, project, plan.target.number),
+    }
+
+
 def _build_response(view: View, project: ComposeProjectRecord, plan: RollbackPlan, *, dry_run: bool) -> dict[str, Any]:
     records = (update.record for update in plan.updates.values() if not update.record.deleted_at_ms)
     # The response to a write is stored, so it must not contain the values of variables.
-    details = {"risks": plan.risks, "fields": _list_restored_fields(view, project.namespace, plan)} if dry_run else {}
+    details = _build_details(view, project, plan) if dry_run else {}
     return {
         **details,
         "restored_number": plan.target.number,

@@ -12,6 +12,7 @@ from cloudless.core.monitoring.problems.release_problems import build_rollback_a
 from cloudless.core.orchestration.migrations import describe_migration, get_progress, list_own_migrations
 from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.state.cluster_view import Task, View
+from cloudless.core.state.restore_points import find_point
 from cloudless.core.text.durations import format_duration
 
 
@@ -34,7 +35,11 @@ def _find_problem(view: View, record: WorkloadRecord, task: Task, now_ms: int) -
     fix = f"Wait for it to finish, and run {actions[0]} to follow it."
     if record.history:
         actions.append(build_rollback_action(record))
-        fix += f" To end it, run {actions[1]}, which can leave the data half migrated."
+        fix += f" To end it, run {actions[1]}."
+        if (point := find_point(view, record.namespace)) is None or not point.snapshot_id:
+            fix += " That can leave the data half migrated."
+        elif point.baseline is None:
+            fix += " Add `--with-data` to undo the migration too, and all writes since it has started."
     return build_problem(
         "migration-running",
         name,

@@ -66,6 +66,9 @@ def _find_release_problem(view: View, project: ComposeProjectRecord) -> ClusterP
     is_undecided = newest.auto_rollback is not None and newest.auto_rollback.state is AutoRollbackState.MONITORING
     if failed is newest and (newest.status is not ReleaseStatus.FAILED or is_undecided):
         return None
+    is_undone = failed.status is ReleaseStatus.INTERRUPTED and newest.restored_point_number
+    if is_undone and newest.status is not ReleaseStatus.FAILED:
+        return None  # A user has undone the release completely.
     if not (affected := _list_affected(view, namespace, failed)):
         return None
     outcome, reason = _describe_outcome(view, project, failed, affected)
@@ -169,7 +172,12 @@ def _suggest_fix(
     project: ComposeProjectRecord, service: WorkloadRecord, diagnosis: ProblemAction, *, may_roll_back: bool
 ) -> tuple[str, list[ProblemAction]]:
     fix, undo = f"Run {diagnosis} to find the cause. Then deploy a corrected version", build_rollback_action(service)
-    rollback = project.releases[-1].auto_rollback or AutoRollback(state=AutoRollbackState.SKIPPED)
+    newest = project.releases[-1]
+    rollback = newest.auto_rollback or AutoRollback(state=AutoRollbackState.SKIPPED)
+    if may_roll_back and newest.restored_number:  # Without a release number, a second rollback is rejected.
+        data_flag = " --with-data" if newest.restored_point_number else ""
+        command = f"`cloudless rollback -p {project.namespace}{data_flag} --to {newest.number - 1}`"
+        return f"{fix}, or run {command} to undo the rollback.", [diagnosis]
     if may_roll_back and rollback.state is AutoRollbackState.WAITING and not find_active_rollback(project):
         return f"{fix}. If no data is being migrated, run {undo} to stop waiting.", [diagnosis, undo]
     is_safe = rollback.state is AutoRollbackState.SKIPPED and not rollback.is_partial

@@ -59,10 +59,12 @@ def progress(phase, **fields):
     return {"data_rollback": order | fields}
 
 
-def answer_data_rollback(coordinator, reverted_s=700):
+def answer_data_rollback(coordinator, reverted_s=700, **fields):
     data = {"order": "o", "point_number": 2, "volumes": ["db", "media"], "stopped_services": ["db", "web"]}
     data |= {"captured_at_ms": 1_800_000_000_000, "reverted_s": reverted_s}
-    response = RestoreReleaseResponse(restored_number=1, replaced_number=2, number=3, data=data, notes=["a note"])
+    response = RestoreReleaseResponse(
+        restored_number=1, replaced_number=2, number=3, data=data, notes=["a note"], **fields
+    )
     coordinator.answer(rpc_catalog.RESTORE_RELEASE_WITH_DATA, response)
 
 
@@ -126,7 +128,7 @@ def test_history_shows_points_and_restored_data(coordinator, compose):
     releases = [rollback, release(number=3, point=TAKEN | {"snapshot_id": ""}), release(point=FAILED), {"number": 1}]
     coordinator.answer(rpc_catalog.LIST_RELEASES, ListReleasesResponse(releases=releases))
     header, *rows = compose("-p", "shop", "history").stdout.splitlines()
-    assert [row[header.index("RESTORE POINT") :].split()[0] for row in rows] == ["yes", "deleted", "failed", "-"]
+    assert [row[header.index("RESTORE POINT") :].split()[0] for row in rows] == ["replaced", "restored", "failed", "-"]
     assert rows[0].endswith("rollback to release 2, with data")
 
 
@@ -139,6 +141,18 @@ def test_the_plan_says_what_is_reverted(coordinator, compose, reverted_s, period
         assert text in done.stderr
     assert json.loads(compose(*WITH_DATA, "--dry-run", "-o", "json").stdout)["data"]["volumes"] == ["db", "media"]
     assert not list_committed(coordinator)
+
+
+def test_a_plain_rollback_also_restores_data_that_nobody_has_used(coordinator, compose):
+    plan = RestoreReleaseResponse(restored_number=1, replaced_number=2, number=3, is_data_unused=True)
+    coordinator.answer(rpc_catalog.RESTORE_RELEASE, plan)
+    answer_data_rollback(coordinator, is_data_unused=True)
+    answer_histories(coordinator, progress("COMPLETED"))
+    done = compose("rollback")
+    assert "nobody has used it since" in done.stderr
+    assert done.stdout == "release 1 with its data restored as release 3\n"
+    assert len(list_committed(coordinator)) == 1
+    assert len(asked(coordinator, rpc_catalog.RESTORE_RELEASE)) == 1
 
 
 def test_a_rollback_with_data_needs_a_confirmation(coordinator, compose):

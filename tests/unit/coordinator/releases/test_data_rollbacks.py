@@ -4,11 +4,12 @@ import pytest
 
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import DataRollbackPhase
+from cloudless.core.monitoring.problems.release_problems import find_release_problems
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.leading import CLOCK
-from tests.unit.coordinator.releases.auto_rollback_fixtures import map_versions
+from tests.unit.coordinator.releases.auto_rollback_fixtures import map_versions, report
 from tests.unit.coordinator.releases.data_shop import app, database, migration, run_data_shop
 
 AFTER_DB = {"after": [{"workload": "db"}]}
@@ -177,3 +178,28 @@ async def test_a_release_without_a_point_is_refused_and_a_plain_rollback_mention
             await shop.roll_back_data()
         assert "add `--to 1`" in error.value.hint
         assert "add `--with-data`" in (await shop.roll_back(number=1, dry_run=True)).notes[-1]
+
+
+@virtually
+async def test_the_plan_of_a_plain_rollback_says_whether_the_data_is_unused(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="slow"))
+        assert (await shop.roll_back(dry_run=True, wait_s=0)).is_data_unused
+        await report(shop, "web", 2, access_mark="other")
+        assert not (await shop.roll_back(dry_run=True, wait_s=0)).is_data_unused
+        await shop.roll_back_data()
+        assert not list(find_release_problems(shop.view, lambda _: True))
+
+
+@virtually
+async def test_the_failed_data_is_not_recommended_and_its_restore_names_the_way_back(tmp_path):
+    async with run_data_shop(tmp_path) as shop:
+        await shop.up(app())
+        await shop.up(app(version=2, mode="crash"))
+        with pytest.raises(Conflict, match="already been restored, by release 3") as error:
+            await shop.roll_back_data(number=1)
+        assert "--to" not in error.value.hint
+        await shop.roll_back_data(number=2)
+        (problem,) = find_release_problems(shop.view, lambda _: True)
+        assert "`cloudless rollback -p shop --with-data --to 3`" in problem.fix

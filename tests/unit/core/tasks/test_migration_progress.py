@@ -131,3 +131,7 @@ def test_an_adopted_task_may_be_in_a_quiet_period():
 def test_variables_name_further_database_ports():
     env = {"DATABASE_URL": "postgresql://a:1@db:5544/a", "DB_PORT": "3307", "PORT": "80", "REDIS": "redis://r:6379"}
     assert list_database_ports(env) - list_database_ports({}) == {5544, 3307}
+
+
+def test_a_request_in_the_same_tick_as_the_handshake_is_pending():
+    assert follow(30, connection=lambda now_s: connect(0.1, 0.1, sent=1, received=0)).endswith("D")

@@ -37,6 +37,12 @@ def select_point(view: View, project: ComposeProjectRecord, number: int) -> tupl
     release = find_point_release(project, target.number)
     if release is not None and is_recorded(view, project.namespace, get_point(release)):
         return target.number, release
+    restorations = (other for other in project.releases if release and other.restored_point_number == release.number)
+    if restoration := next(restorations, None):
+        raise Conflict(
+            f"the data of release {target.number} has already been restored, by release {restoration.number}",
+            hint="nothing was changed; a restore point can be restored only once, because it becomes the volume's data",
+        )
     if release is None:
         reason = "no later release has a restore point"
     elif get_point(release).state is PointState.TAKEN and get_point(release).volumes:
@@ -44,7 +50,8 @@ def select_point(view: View, project: ComposeProjectRecord, number: int) -> tupl
     else:
         reason = f"release {release.number} has no restore point"
     points = ((summary.number, find_point_release(project, summary.number)) for summary in project.releases)
-    others = [number for number, other in points if other and is_recorded(view, project.namespace, get_point(other))]
+    deployments = ((number, other) for number, other in points if other and not other.restored_point_number)
+    others = [number for number, other in deployments if is_recorded(view, project.namespace, get_point(other))]
     alternative = f"add `--to {others[-1]}`, which has one" if others else "omit `--with-data` to restore only the code"
     raise Conflict(
         f"cannot restore the data of release {target.number}, because {reason}",

@@ -38,7 +38,7 @@ from cloudless.core.orchestration.node_downtime import node_downtime_s
 from cloudless.core.orchestration.runs.status import read_history
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.state.cluster_view import Task, View, find_runtime_failure
-from cloudless.core.state.restore_points import find_point_release, find_snapshot, list_new_tasks
+from cloudless.core.state.restore_points import find_point_release, find_snapshot, has_baseline, list_new_tasks
 from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.volumes.volume_lookup import find_volume
 
@@ -113,6 +113,15 @@ def find_obstacle(view: View, project: ComposeProjectRecord) -> str:
     tasks = _list_tasks(view, namespace, point)
     uses = (_describe_use(view, record, task, point.baseline, is_new=task.id in new_ids) for record, task in tasks)
     return next(filter(None, uses), "")
+
+
+def is_data_unused(view: View, project: ComposeProjectRecord, target_number: int) -> bool:
+    """Return whether only the newest release's migration has changed the data since release `target_number`."""
+    newest = project.releases[-1]
+    if not has_baseline(view, project.namespace) or find_point_release(project, target_number) is not newest:
+        return False
+    is_complete = newest.restore_point is not None and not newest.restore_point.omitted
+    return is_complete and bool(list_new_tasks(view, project.namespace, newest)) and not find_obstacle(view, project)
 
 
 def _find_fixed_obstacle(view: View, project: ComposeProjectRecord, point: RestorePoint) -> str:
