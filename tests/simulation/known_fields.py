@@ -17,6 +17,9 @@ from tests.architecture.tree import ROOT
 from tests.harness.sim.checkers import Checker
 from tests.harness.sim.events import Stored
 
+REPORTED = frozenset(f"TaskObserved.{name}" for name in ("access_mark", "was_ready", "progress"))
+"""Facts that agents report at every level. A leader that ignores them behaves as its own release always has."""
+
 
 class KnownFields(Checker):
     """No record is of a kind, and has anything but the default in a field, that came after the feature level."""
@@ -25,7 +28,7 @@ class KnownFields(Checker):
         level = self.world.surroundings.feature_level
         if level == level_of(__version__):
             return
-        known = read_known(level)
+        known = read_known(level) | REPORTED
         for transition in stored.transitions:
             if transition.after is not None and (newer := list_paths(transition.after) - known):
                 raise self.refuse(f"r{stored.revision} sets {', '.join(sorted(newer))}")

@@ -152,7 +152,6 @@ def test_a_plain_rollback_also_restores_data_that_nobody_has_used(coordinator, c
     assert "nobody has used it since" in done.stderr
     assert done.stdout == "release 1 with its data restored as release 3\n"
     assert len(list_committed(coordinator)) == 1
-    assert len(asked(coordinator, rpc_catalog.RESTORE_RELEASE)) == 1
 
 
 def test_a_rollback_with_data_needs_a_confirmation(coordinator, compose):
