@@ -151,7 +151,7 @@ def list_data_notes(view: View, project: ComposeProjectRecord, release: ReleaseS
         yield f"volume {describe_volume_name(name)} keeps its current data, which a later release may have changed"
     reaching = list_reaching(view, project.namespace, point.volumes, point.workloads)
     others = {volume.name for record in reaching for volume in list_written_volumes(view, record)}
-    for name in sorted(others - {*names, *point.volumes, *point.omitted}):
+    for name in sorted(others - names - {*point.volumes, *point.omitted}):
         yield f"volume {describe_volume_name(name)} keeps its current data, because it is not in the restore point"
     earlier = next(iter(list_unrepaired(project)), release)
     if earlier.number < release.number and is_recorded(view, project.namespace, get_point(earlier)):
