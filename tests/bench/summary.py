@@ -159,7 +159,7 @@ SUMMARY = (
         "target share its disk and CPUs, so single runs vary widely."
     )),
     Layout(("restore_points",), "Restore points",
-        "The benchmark releases a one-line change of a shop with PostgreSQL, a migration job, a worker and three "
+        "The benchmark releases a one-line change of a shop with PostgreSQL, a migration job and three "
         "volumes, while a visitor places orders.", (
         Table(("Measurement", "15 MB of tables", "5 GB of tables"), (
             ("Time that the first restore point adds", "small_first", "large_first"),
