@@ -67,7 +67,7 @@ def rollback(release: int | None, with_data: bool, dry_run: bool, run_jobs: bool
     """Restore all services of an earlier release, and wait until they are running.
 
     The services get their earlier images, settings and configs. Secrets that were rotated with `cloudless secret set`
-    are kept, and so is the data in volumes.
+    are kept. So is the data in volumes, unless only the migration of an unfinished release has changed it.
 
     With --with-data, the cluster also holds requests, stops the services that use the data, and restores the volumes
     from the restore point of the following release. It continues if you disconnect, and you can undo it.

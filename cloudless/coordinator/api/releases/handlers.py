@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import asdict, replace
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
+from cloudless.coordinator.api.releases.responses import (
+    add_data,
+    build_response,
+    to_release_message,
+    to_warning_message,
+)
 from cloudless.coordinator.api.standbys.standby_storage import AgentStandbyStorage
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.api.workload_admission import authorize_updates
@@ -16,7 +21,6 @@ from cloudless.coordinator.state.release_transactions import build_rollback
 from cloudless.core import feature_gates
 from cloudless.core.compose.hand_back.phases import require_not_handed_back
 from cloudless.core.compose.releases.history import list_removed_services, plan_adoption, plan_history_deletion
-from cloudless.core.compose.releases.restore_points.data_access import list_mounting
 from cloudless.core.compose.releases.restore_points.rollback_requests import (
     build_options,
     get_point,
@@ -27,26 +31,21 @@ from cloudless.core.compose.releases.restore_points.rollback_requests import (
     start_rollback,
     warn_about_newer_data,
 )
-from cloudless.core.compose.releases.restore_points.write_evidence import is_data_unused
 from cloudless.core.compose.releases.rollback import RollbackOptions, RollbackPlan, plan_rollback
-from cloudless.core.compose.releases.services import as_started, get_service_name, is_stopped, list_services
 from cloudless.core.compose.releases.status import evaluate_release
-from cloudless.core.compose_labels import PENDING_START_ANNOTATION
-from cloudless.core.manifest import diff_values, redact_record
-from cloudless.core.model import ComposeProjectRecord, DataRollback, ReleaseSummary, RestorePoint
+from cloudless.core.manifest import redact_record
+from cloudless.core.model import ComposeProjectRecord, DataRollback
 from cloudless.core.monitoring.problems.data_warnings import (
-    DataWarning,
     find_data_warning,
     suggest_data_rollback,
 )
 from cloudless.core.name_patterns import NAME_PATTERN
-from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, merge_changes
 from cloudless.core.standbys.undo_snapshots import Existing, require_snapshot_disk
 from cloudless.core.state import View
 from cloudless.core.state.cluster_view import require_level
 from cloudless.core.state.releases import find_project
-from cloudless.core.state.restore_points import find_active_rollback, is_recorded
+from cloudless.core.state.restore_points import find_active_rollback
 from cloudless.errors import CloudlessError, Conflict, FieldViolation, InvalidSpec, NotFound
 from cloudless.rpc import codec
 from cloudless.rpc.v1 import objects_pb2
@@ -77,9 +76,9 @@ class ReleaseHandlers:
             header=self._access.header(),
             project=project.name,
             safe_releases=True,
-            releases=[_to_release_message(view, namespace, release) for release in releases],
+            releases=[to_release_message(view, namespace, release) for release in releases],
             data_rollback=codec.to_message(rollback, objects_pb2.DataRollback) if rollback else None,
-            data_warning=_to_warning_message(find_data_warning(view, project)),
+            data_warning=to_warning_message(find_data_warning(view, project)),
             removed_services=[codec.to_message(record, objects_pb2.WorkloadRecord) for record in removed],
         )
 
@@ -129,7 +128,7 @@ class ReleaseHandlers:
             number=request.number, run_jobs=request.run_jobs, synced_folders=frozenset(request.synced_folders)
         )
         plan, change = self._plan(view, project, options, request)
-        response = _build_response(view, project, plan, dry_run=request.dry_run)
+        response = build_response(view, project, plan, dry_run=request.dry_run)
         if plan.history is not None:
             response["notes"] += tuple(suggest_data_rollback(view, plan.history.project, plan.target.number))
         return WriteDecision(change if change.keys() else None, response)
@@ -165,9 +164,9 @@ class ReleaseHandlers:
             change, rollback = start_rollback(view, project, rollback, plan, now_ms)
             message = f"restore release {target_number} with the restore point of release {release.number}"
             change = with_puts(change, self._access.event("VolumeRevertRequested", f"namespace/{namespace}", message))
-        response = _build_response(view, project, plan, dry_run=request.dry_run)
+        response = build_response(view, project, plan, dry_run=request.dry_run)
         response["notes"] += (*list_data_notes(view, project, release), *warn_about_newer_data(view, project, rollback))
-        return WriteDecision(change, _add_data(view, namespace, response, rollback, get_point(release), now_ms))
+        return WriteDecision(change, add_data(view, namespace, response, rollback, get_point(release), now_ms))
 
     def _plan(
         self, view: View, project: ComposeProjectRecord, options: RollbackOptions, request: pb.RestoreReleaseRequest
@@ -222,78 +221,3 @@ def _get_project(view: View, namespace: str, if_newest_number: int) -> ComposePr
             hint="run `cloudless compose history` to see the new release",
         )
     return project
-
-
-def _to_release_message(view: View, namespace: str, release: ReleaseSummary) -> objects_pb2.ReleaseSummary:
-    """A point that can no longer be restored has no `snapshot_id`. The baseline is of no use to clients."""
-    if (point := release.restore_point) is not None:
-        snapshot_id = point.snapshot_id if is_recorded(view, namespace, point) else ""
-        release = replace(release, restore_point=replace(point, snapshot_id=snapshot_id, baseline=None))
-    return codec.to_message(release, objects_pb2.ReleaseSummary)
-
-
-def _to_warning_message(warning: DataWarning | None) -> pb.DataWarning | None:
-    if warning is None:
-        return None
-    return pb.DataWarning(
-        number=warning.number, target_number=warning.target_number, message=warning.message, fix=warning.fix
-    )
-
-
-def _list_restored_fields(view: View, namespace: str, plan: RollbackPlan) -> list[pb.RestoredField]:
-    deployed = list_services(view, namespace)
-    records = (as_started(update.record) for name, update in plan.updates.items() if name in deployed)
-    return [
-        pb.RestoredField(service=get_service_name(record), path=path, before=old, after=new)
-        for record in records
-        for path, old, new in diff_values(as_started(deployed[record.name]).spec, record.spec)
-    ]
-
-
-def _add_data(
-    view: View, namespace: str, response: dict[str, Any], rollback: DataRollback, point: RestorePoint, now_ms: int
-) -> dict[str, Any]:
-    mounting = (record.name for record in list_mounting(view, namespace, point.volumes))
-    stopped, services = {*rollback.workloads, *mounting}, list_services(view, namespace)
-    running = (name for name in services if any(task.active for task in tasks_of(view, namespace, name)))
-    data = {
-        "order": rollback.order,
-        "point_number": rollback.point_number,
-        "volumes": point.volumes,
-        "captured_at_ms": point.captured_at_ms,
-        "reverted_s": max(0, now_ms - point.captured_at_ms) // 1000,
-        "stopped_services": [get_service_name(services[name]) for name in running if name in stopped],
-    }
-    folder_changes = [change for change in response["folder_changes"] if change["name"] not in point.volumes]
-    return {**response, "data": data, "folder_changes": folder_changes}
-
-
-def _build_details(view: View, project: ComposeProjectRecord, plan: RollbackPlan) -> dict[str, Any]:
-    return {
-        "risks": plan.risks,
-        "fields": _list_restored_fields(view, project.namespace, plan),
-        "is_data_unused": is_data_unused(view, project, plan.target.number),
-    }
-
-
-def _build_response(view: View, project: ComposeProjectRecord, plan: RollbackPlan, *, dry_run: bool) -> dict[str, Any]:
-    records = (update.record for update in plan.updates.values() if not update.record.deleted_at_ms)
-    # The response to a write is stored, so it must not contain the values of variables.
-    details = _build_details(view, project, plan) if dry_run else {}
-    return {
-        **details,
-        "restored_number": plan.target.number,
-        "replaced_number": project.releases[-1].number,
-        "number": plan.history.newest.number if plan.history is not None else 0,
-        "changes": [
-            {"service": change.service, "action": change.action, "fields": change.fields} for change in plan.changes
-        ],
-        "workloads": [
-            record.name
-            for record in records
-            if not is_stopped(record) or PENDING_START_ANNOTATION in record.annotations
-        ],
-        "volume_changes": plan.volume_changes,
-        "folder_changes": [asdict(change) for change in plan.folder_changes],
-        "notes": (*plan.notes, *plan.risks),
-    }

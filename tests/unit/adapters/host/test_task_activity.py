@@ -36,7 +36,7 @@ def test_only_the_sockets_of_the_task_and_its_children_count():
     assert (connection.counters.sent_segments, connection.counters.sent_bytes) == (1, len(b"query"))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="fanotify requires root")
+@pytest.mark.root
 def test_only_the_writes_through_the_mount_of_the_task_count(tmp_path):
     script = 'mount --bind "$0" "$0" || exit; echo; read line; echo data > "$0/own"; echo; read line'
     with start("unshare", "--mount", "sh", "-c", script, tmp_path) as task:
