@@ -59,7 +59,8 @@ def test_the_long_timeout_option_extends_but_never_shortens_a_grace_period(compo
     assert [write for write in list_writes(coordinator) if isinstance(write, tuple)] == [("db-0", 120)]
 
 
-def test_an_unreachable_agent_does_not_fail_the_long_timeout_option(compose, coordinator, shop):
+def test_an_unreachable_agent_does_not_fail_the_long_timeout_option(compose, coordinator, shop, monkeypatch):
+    monkeypatch.setattr(AgentUnreachable, "retryable", False)  # The client would retry for the whole timeout.
     coordinator.answer(rpc_catalog.SET_TASK_STOP_TIMEOUT, AgentUnreachable("no connection"))
     assert "task db-0 keeps its `stop_grace_period`" in compose("down", "--timeout", "120").stderr
     assert not shop
