@@ -35,7 +35,7 @@ def _find_problem(view: View, record: WorkloadRecord, task: Task, now_ms: int) -
     fix = f"Wait for it to finish, and run {actions[0]} to follow it."
     if record.history:
         actions.append(build_rollback_action(record))
-        fix += f" To end it, run {actions[1]}."
+        fix += f" To stop it, run {actions[1]}."
         if (point := find_point(view, record.namespace)) is None or not point.snapshot_id:
             fix += " That can leave the data half migrated."
         elif point.baseline is None:
