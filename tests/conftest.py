@@ -10,6 +10,8 @@ from collections.abc import Generator
 import pytest
 from loguru import logger
 
+from tests import debian_docker
+
 # A developer who has signed in somewhere runs the same tests as one who has not.
 os.environ["CLOUDLESS_CONFIG"] = "/nonexistent/cloudless"
 os.environ.pop("CLOUDLESS_CREDENTIAL", None)
@@ -17,6 +19,8 @@ os.environ.pop("CLOUDLESS_CREDENTIAL", None)
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 # scripts/install-test-packages puts the programs there that it does not install system-wide.
 os.environ["PATH"] += ":/opt/cloudless-test-tools/bin"
+if suite := os.environ.get("TEST_DOCKER"):
+    os.environ.update(debian_docker.build_environment(suite))
 # A shell's background job ignores Ctrl-C, and so would every program that a test sends it to.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
