@@ -14,9 +14,11 @@ import tempfile
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from enum import Enum
 from pathlib import Path
 from typing import IO, Any
 
+from cloudless.client.compose import legacy_builder
 from cloudless.client.environment import copy_environment
 from cloudless.client.operations.artifacts.docker_socket import forget_inspections, inspect_through_socket
 from cloudless.client.progress import report, warn
@@ -28,6 +30,15 @@ CHUNK_BYTES = 1024 * 1024
 FAILED_BUILD_LINES_MAX = 20
 _BUILDX_ONLY_VERSION = 23
 _BUILDKIT = {"DOCKER_BUILDKIT": "1"}
+_PLUGIN_PARENTS = ("/usr/local/lib/docker", "/usr/local/libexec/docker", "/usr/lib/docker", "/usr/libexec/docker")
+
+
+class Builder(Enum):
+    """The builder that `docker build` uses. BUILT_IN is the BuildKit client that Docker contains before version 23."""
+
+    BUILDX = "buildx"
+    BUILT_IN = "built-in"
+    LEGACY = "legacy"
 
 
 def is_installed() -> bool:
@@ -123,21 +134,38 @@ def find_image(name: str) -> dict[str, Any] | None:
         return None
 
 
-def uses_buildx() -> bool:
-    """Return whether `docker build` runs buildx, instead of the builder that older Docker clients contain."""
+def detect_builder() -> Builder:
+    """A Docker client of version 23 or later with buildx is detected without a subprocess after the first call."""
+    path = shutil.which("docker")
+    if path is None:
+        return Builder.BUILT_IN
+    client = f"{path} {os.path.getctime(path)}"
     with suppress(Unavailable):
-        # The help starts every plugin, so it is slow in the versions that always use buildx.
-        return _is_buildx_only() or "buildx build" in run("build", "--help")
+        if check_cached(f"buildx {client}", _needs_buildx):
+            has_buildx = check_cached(f"plugin {client} {_list_buildx_files()}", _has_buildx)
+            return Builder.BUILDX if has_buildx else Builder.LEGACY
+        if "buildx build" in run("build", "--help"):  # The help is slow, because it starts every plugin.
+            return Builder.BUILDX
+    return Builder.BUILT_IN
+
+
+def _needs_buildx() -> bool:
+    version = re.match(r"Docker version (\d+)", run("--version"))
+    return version is not None and int(version[1]) >= _BUILDX_ONLY_VERSION
+
+
+def _has_buildx() -> bool:
+    with suppress(Unavailable):
+        run("buildx", "version")
+        return True
     return False
 
 
-def _is_buildx_only() -> bool:
-    def check_version() -> bool:
-        version = re.match(r"Docker version (\d+)", run("--version"))
-        return version is not None and int(version[1]) >= _BUILDX_ONLY_VERSION
-
-    path = shutil.which("docker")
-    return path is not None and check_cached(f"buildx {path} {os.path.getctime(path)}", check_version)
+def _list_buildx_files() -> list[str]:
+    """Return the plugin's files in the usual directories, so that its removal invalidates the cached check."""
+    config_dir = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
+    paths = (f"{parent}/cli-plugins/docker-buildx" for parent in (config_dir, *_PLUGIN_PARENTS))
+    return list(filter(os.path.exists, paths))
 
 
 def check_cached(key: str, check: Callable[[], bool]) -> bool:
@@ -156,20 +184,43 @@ def check_cached(key: str, check: Callable[[], bool]) -> bool:
 def build(
     service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
 ) -> None:
-    """Build an image with BuildKit, and load it into the local engine. Raises UserError or Conflict.
+    """Build an image, with BuildKit if possible, and load it into the local engine. Raises UserError or Conflict.
 
     `arguments` start with `--tag IMAGE`. The build output goes to `output_fd`. If that is None, each line is reported
     as a progress event, and the error contains the last lines.
     """
     forget_inspections()
-    if not uses_buildx():
-        return _run_build(service, _drop_cache_exports(service, arguments), dockerfile, variables, output_fd)
+    builder = detect_builder()
+    environment = _build_environment(builder, variables)
+    if builder is Builder.LEGACY:
+        return _run_legacy_build(service, arguments, dockerfile, environment, output_fd)
+    if builder is Builder.BUILT_IN:
+        return _run_build(service, _drop_cache_exports(service, arguments), dockerfile, environment, output_fd)
     # The file is not in a subdirectory, which a Docker client with a private /tmp, such as the snap, would not find.
     with tempfile.NamedTemporaryFile(prefix="cloudless-build-", suffix=".json") as file:
         metadata = Path(file.name)
         # Without `--load`, all drivers except `docker` leave the result in their build cache.
-        _run_build(service, ("--load", f"--metadata-file={metadata}", *arguments), dockerfile, variables, output_fd)
+        _run_build(service, ("--load", f"--metadata-file={metadata}", *arguments), dockerfile, environment, output_fd)
         _require_loaded(service, arguments[1], _read_built_ids(metadata))
+
+
+def _build_environment(builder: Builder, variables: Mapping[str, str]) -> dict[str, str]:
+    # Attestations are not pushed. They give an unchanged image a new ID, which would cause an export.
+    environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **variables, **copy_environment(), **_BUILDKIT}
+    if builder is Builder.LEGACY:
+        del environment["DOCKER_BUILDKIT"]
+    return environment
+
+
+def _run_legacy_build(
+    service: str, arguments: Sequence[str], dockerfile: str, environment: Mapping[str, str], output_fd: int | None
+) -> None:
+    supported = _drop_cache_exports(service, legacy_builder.adapt_arguments(service, arguments, dockerfile))
+    try:
+        _run_build(service, ("--force-rm", *supported), dockerfile, environment, output_fd)
+    except UserError as error:
+        error.hint = f"see Docker's output for the cause. If the build needs BuildKit, {legacy_builder.INSTALL_BUILDX}"
+        raise
 
 
 def _drop_cache_exports(service: str, arguments: Sequence[str]) -> list[str]:
@@ -197,10 +248,10 @@ def _require_loaded(service: str, image: str, built_ids: set[str]) -> None:
 
 
 def _run_build(
-    service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
+    service: str, arguments: Sequence[str], dockerfile: str, environment: Mapping[str, str], output_fd: int | None
 ) -> None:
     last_lines: deque[str] = deque(maxlen=FAILED_BUILD_LINES_MAX)
-    with _start_build(service, arguments, dockerfile, variables, output_fd) as process, on_cancel(process.terminate):
+    with _start_build(service, arguments, dockerfile, environment, output_fd) as process, on_cancel(process.terminate):
         try:
             for line in process.stdout or ():
                 last_lines.append(line.decode(errors="replace").rstrip())
@@ -217,10 +268,8 @@ def _run_build(
 
 
 def _start_build(
-    service: str, arguments: Sequence[str], dockerfile: str, variables: Mapping[str, str], output_fd: int | None
+    service: str, arguments: Sequence[str], dockerfile: str, environment: Mapping[str, str], output_fd: int | None
 ) -> subprocess.Popen[bytes]:
-    # Attestations are not pushed. They give an unchanged image a new ID, which would cause an export.
-    environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **variables, **copy_environment(), **_BUILDKIT}
     output = subprocess.PIPE if output_fd is None else output_fd
     with tempfile.TemporaryFile() as stdin:  # Writing to a pipe could block while the output is not being read.
         stdin.write(dockerfile.encode())

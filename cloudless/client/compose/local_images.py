@@ -63,7 +63,8 @@ def detect_origin(image: str, inventory: Inventory) -> ImageOrigin:
 
 def _is_in_registry(reference: str) -> bool:
     # `docker manifest` also downloads the manifest of every platform, which counts toward rate limits.
-    command = ("buildx", "imagetools", "inspect", "--raw") if docker_cli.uses_buildx() else ("manifest", "inspect")
+    has_buildx = docker_cli.detect_builder() is docker_cli.Builder.BUILDX
+    command = ("buildx", "imagetools", "inspect", "--raw") if has_buildx else ("manifest", "inspect")
     with suppress(Unavailable):
         return bool(docker_cli.run(*command, "--", reference, timeout_s=REGISTRY_TIMEOUT_S))
     return False
