@@ -8,6 +8,7 @@ import re
 from types import SimpleNamespace
 
 import pytest
+import zstandard
 
 from cloudless.client.compose import local_images
 from cloudless.client.operations.artifacts import artifact_push, image_push
@@ -16,9 +17,8 @@ from cloudless.client.operations.artifacts.image_export import (
     KnownLayers,
     build_image_tree,
     describe_platform_mismatch,
-    require_supported_layers,
 )
-from cloudless.client.operations.artifacts.layer_compression import compress_layer
+from cloudless.client.operations.artifacts.layer_compression import compress_layer, unpack_zstd_layers
 from cloudless.client.transport.rpc_catalog import LIST_ARTIFACTS
 from cloudless.core.artifacts.docker_save_archive import read_saved_image
 from cloudless.core.compose.plan.inventory import Inventory
@@ -31,8 +31,7 @@ SOURCE = "containerd.io/distribution.source."
 
 def choose(archive, spool, **machines):
     exported = choose_image(read_archive(io.BytesIO(archive), spool), KnownLayers(), machines)
-    require_supported_layers(exported)
-    tree = build_image_tree(exported, spool)
+    tree = build_image_tree(unpack_zstd_layers(exported, spool), spool)
     architecture = read_saved_image(tree.index, lambda blob: b"".join(tree.read(blob))).architecture
     return tree.index, architecture, describe_platform_mismatch(architecture, machines)
 
@@ -61,8 +60,28 @@ def test_a_layer_has_the_same_digest_if_it_is_compressed_during_or_after_the_exp
     assert b"".join(tree.read(blob)) == path.read_bytes()
 
 
+def pack_like_a_registry(layer):
+    """Return two zstd frames without a content size and with a 256 MiB window, followed by a skippable frame."""
+    compressor = zstandard.ZstdCompressor(compression_params=zstandard.ZstdCompressionParameters(window_log=28))
+    frames = b""
+    for part in (layer[:3], layer[3:]):
+        stream = compressor.compressobj()
+        frames += stream.compress(part) + stream.flush()
+    return frames + b"\x50\x2a\x4d\x18\x03\0\0\0toc"
+
+
+def test_a_zstd_layer_is_pushed_like_an_uncompressed_layer(tmp_path):
+    expected = choose(save("amd64", pack=lambda layer: layer), tmp_path)
+    assert choose(save("amd64", pack=pack_like_a_registry), tmp_path) == expected
+
+
+def test_a_zstd_layer_with_other_content_is_not_pushed(tmp_path):
+    with pytest.raises(UserError, match="is damaged"):
+        choose(save("amd64", pack=lambda layer: zstandard.compress(layer + b"more")), tmp_path)
+
+
 def test_what_no_node_would_load_is_not_pushed(tmp_path):
-    with pytest.raises(UserError, match="layers must be gzip-compressed or uncompressed"):
+    with pytest.raises(UserError, match="is damaged, or is compressed with neither gzip nor zstd"):
         choose(save("amd64", pack=lambda layer: b"\x28\xb5\x2f\xfd" + layer), tmp_path)
 
 

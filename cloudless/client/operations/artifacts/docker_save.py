@@ -22,10 +22,9 @@ from cloudless.client.operations.artifacts.image_export import (
     KnownLayers,
     build_spool_error,
     format_image,
-    require_supported_layers,
     select_platform,
 )
-from cloudless.client.operations.artifacts.layer_compression import compress_stream
+from cloudless.client.operations.artifacts.layer_compression import compress_stream, unpack_zstd_layers
 from cloudless.client.transport import cancellation
 from cloudless.core.artifacts.cpu_architectures import list_platforms
 from cloudless.core.artifacts.docker_save_archive import list_saved_images
@@ -48,7 +47,7 @@ def export_whole_image(
     """
     compressed: dict[str, Blob] | None = {} if has_zstd and not known else None
     exported = choose_image(read_image(image_id, spool, machines, compressed), known, machines)
-    require_supported_layers(exported)
+    exported = unpack_zstd_layers(exported, spool)
     return replace(exported, image=KnownLayers(by_digest=compressed or {}).apply_to(exported.image))
 
 

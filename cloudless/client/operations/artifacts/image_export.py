@@ -18,7 +18,6 @@ from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.errors import NotFound, UserError
 
 DOCKER_TIMEOUT_S = 60.0
-_GZIP_MAGIC = b"\x1f\x8b"
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,18 +135,6 @@ def save_blob(content: bytes, spool: Path) -> Blob:
     except OSError as error:
         raise build_spool_error(spool, error) from error
     return blob
-
-
-def require_supported_layers(exported: ExportedImage) -> None:
-    """Raise UserError if Docker has exported a layer that is neither uncompressed nor gzip."""
-    image, tree = exported.image, Tree((), exported.paths)
-    for layer, diff_id in zip(image.layers, image.diff_ids, strict=True):
-        is_compressed = layer.sha256 != diff_id and layer.sha256 in tree.paths
-        if is_compressed and not next(tree.read(layer), b"").startswith(_GZIP_MAGIC):
-            raise UserError(
-                "an image layer uses an unsupported compression format; layers must be gzip-compressed or uncompressed",
-                hint="build the image without zstd compression",
-            )
 
 
 def build_spool_error(spool: Path, error: OSError) -> UserError:

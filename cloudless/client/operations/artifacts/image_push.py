@@ -23,9 +23,9 @@ from cloudless.client.operations.artifacts.image_export import (
     describe_platform_mismatch,
     format_image,
     inspect_local_image,
-    require_supported_layers,
 )
 from cloudless.client.operations.artifacts.image_upload import StagedUpload
+from cloudless.client.operations.artifacts.layer_compression import unpack_zstd_layers
 from cloudless.client.progress import report_detail
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import FIND_IMAGE_LAYERS, LIST_ARTIFACTS, LIST_NODES
@@ -266,8 +266,7 @@ class ImagePusher:
             report_detail("reading the image from Docker")
             try:
                 exported = export_missing_layers(image, known, spool, machines, found.can_stage)
-                require_supported_layers(exported)
-                return exported
+                return unpack_zstd_layers(exported, spool)
             except LayerExportError as error:
                 reason = f" ({error})"
         from cloudless.client.operations.artifacts.docker_save import export_whole_image
