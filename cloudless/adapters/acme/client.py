@@ -30,6 +30,8 @@ from cloudless.adapters.acme.models import Account, AcmeFailed, Order, OrderStat
 REQUEST_TIMEOUT_S = 35
 """The request timeout. Some CAs validate a challenge during the request and time out after 30 s."""
 NONCE_ATTEMPTS = 10
+REPLICA_DELAYS_S = (0.5, 1.0, 2.0, 4.0, 8.0)
+"""The delays between requests for an object that the CA does not find. Let's Encrypt reads from lagging replicas."""
 RATE_LIMIT_BACKOFF_S = 3_600
 """The backoff after a rate limit error if the CA does not send a Retry-After header."""
 RESPONSE_BYTES_MAX = 256 * 1024
@@ -161,6 +163,23 @@ class AcmeClient:
         return challenge
 
     def _post(self, url: str, body: Any = None) -> requests.Response:
+        """Send a request. A missing object is not a refusal, because the order may already have a certificate."""
+        for delay_s in (0.0, *REPLICA_DELAYS_S):
+            time.sleep(delay_s)
+            try:
+                return self._post_with_valid_nonce(url, body)
+            except errors.Error as error:
+                if not self._is_object_missing(url, error):
+                    raise
+                reason = _describe(error.to_json()) if isinstance(error, messages.Error) else "HTTP 404"
+        raise AcmeFailed(f"the ACME server {self._account.directory} cannot find the account or the order: {reason}")
+
+    def _is_object_missing(self, url: str, error: errors.Error) -> bool:
+        if isinstance(error, messages.Error) and error.code == "accountDoesNotExist":
+            return True
+        return self._status == 404 and url not in self._urls.values()
+
+    def _post_with_valid_nonce(self, url: str, body: Any) -> requests.Response:
         for _ in range(NONCE_ATTEMPTS - 1):
             try:
                 return self._net.post(url, body, new_nonce_url=self._urls["newNonce"])
