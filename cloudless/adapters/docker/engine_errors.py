@@ -69,8 +69,9 @@ _ACCESS_DENIED = (
 A bare "Forbidden" is not listed, because that is how the engine reports a refusal by an HTTP proxy.
 """
 _ACCESS_DENIED_STATUSES = (401, 403)
+_RATE_LIMITED = ("toomanyrequests", "too many requests", "rate limit")
 _PULL_ERRORS: tuple[tuple[tuple[str, ...], type[ExecutorError]], ...] = (
-    (("toomanyrequests", "too many requests", "rate limit"), TemporaryError),
+    (_RATE_LIMITED, TemporaryError),
     (
         (
             "manifest unknown",
@@ -145,6 +146,11 @@ def classify_pull_error(image: str, message: str, login: ImageLogin | None = Non
         return ImageMissing(
             f"registry {login.registry} rejected the credentials of {account}{hint} (error while pulling image "
             f"{image}: {message})"
+        )
+    if login is None and _contains_any(_RATE_LIMITED, message):
+        return TemporaryError(
+            f"the registry limits anonymous pulls (to log in, run `cloudless registry login {registry_of(image)}`; "
+            f"`docker login` does not apply to the servers), so image {image} cannot be pulled at the moment: {message}"
         )
     return error_type(f"cannot pull image {image} at the moment: {message}")
 

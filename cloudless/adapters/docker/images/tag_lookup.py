@@ -112,6 +112,8 @@ def _describe_status(status: int, registry: str, credentials: Credentials) -> st
             return f"{cause}; run `cloudless registry login {registry}`"
         case HTTPStatus.NOT_FOUND:
             return "no longer has this tag"
+        case HTTPStatus.TOO_MANY_REQUESTS if not credentials:
+            return f"has applied its rate limit; run `cloudless registry login {registry}`, or try again later"
         case HTTPStatus.TOO_MANY_REQUESTS:
             return "has applied its rate limit; try again later"
     return f"returns HTTP status {status}"

@@ -412,6 +412,12 @@ def test_a_proxy_a_certificate_or_a_rate_limit_is_not_blamed_on_the_login(status
     assert type(classify_pull_error("r.example/web:1", message, status=status)) is TemporaryError
 
 
+def test_the_rate_limit_of_anonymous_pulls_suggests_a_login_of_the_cluster() -> None:
+    error = classify_pull_error("nginx:1", "toomanyrequests: You have reached your unauthenticated pull rate limit.")
+    assert type(error) is TemporaryError
+    assert "run `cloudless registry login docker.io`" in error.message
+
+
 @pytest.mark.parametrize(
     ("program", "score", "may_lower", "expected"),
     [
