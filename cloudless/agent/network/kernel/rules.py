@@ -35,6 +35,7 @@ from cloudless.core.network.kernel.control_plane_ports import list_internal_open
 from cloudless.core.network.kernel.diagnostics import find_port_faults, list_faults, list_openings
 from cloudless.core.network.kernel.fallback_service_map import build_fallback_map, list_admitted, list_open_workloads
 from cloudless.core.network.kernel.firewall import Opening, list_fix_commands
+from cloudless.core.network.kernel.gateway_ports import list_gateway_openings
 from cloudless.core.network.kernel.host_network import list_host_names, parse_network
 from cloudless.core.network.kernel.local_task_ports import (
     ACTIVE_STATES,
@@ -358,6 +359,8 @@ class KernelRules:
         firewall = host.firewall or self._queries.firewalld
         port_range = range(limits.port_lowest, limits.port_highest + 1)
         openings = list(list_openings(services, host, local_ports, port_range)) if firewall else []
+        wanted = (task.desired for task in self._tasks.values() if task.wanted)
+        openings += list_gateway_openings(services, host, wanted, self._settings.container_range)
         if status.kernel_fault and status.kernel_fault != self._status.kernel_fault:
             logger.warning("{}", status.kernel_fault)
         if (status, firewall, openings) != (self._status, self._firewall, self._openings):

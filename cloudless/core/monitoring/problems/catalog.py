@@ -89,7 +89,7 @@ _NODES = (
         "A node is cordoned for `node reboot`. The command silences this problem for 15 minutes."),
     ProblemKind("firewall-blocks", WARNING, "The host's firewall blocks ports that cloudless needs."),
     ProblemKind("service-port-closed", WARNING,
-        "A host's firewall blocks a service's host port, or a published port that no route serves."),
+        "A host's firewall blocks a service's host port, an unrouted published port, or its access to the host."),
 )
 _CONDITIONS = (
     ProblemKind(node_condition.RUNTIME_DOWN, ERROR, "Docker is not running."),

@@ -1,13 +1,13 @@
-"""Find the ports of a service that host firewalls block, and describe who could connect if they were opened."""
+"""Find the ports that host firewalls close to or for a service, and describe who could connect if they were opened."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from cloudless.core.model import Port, WorkloadRecord, WorkloadSpec
+from cloudless.core.model import HOST_GATEWAY, Port, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.external_access.node_network_status import NetworkNode
-from cloudless.core.network.kernel.firewall import restrict_command
+from cloudless.core.network.kernel.firewall import find_gateway_client, restrict_command
 from cloudless.core.network.kernel.host_network import LOCALHOST
 from cloudless.core.text.name_lists import format_name_list
 
@@ -40,6 +40,42 @@ class ClosedPort:
             f"`{restrict_command(self.command, 'CLIENT_ADDRESS')}` {place}. "
             f"`{self.command}` would open {self.service} to {audience}."
         )
+
+
+@dataclass(frozen=True, slots=True)
+class ClosedGatewayPort:
+    """A port of the nodes `node_ids` that a service's containers cannot reach until `command` has run.
+
+    `port` is a number, or a placeholder if the number is unknown.
+    """
+
+    service: str
+    port: str
+    node_ids: tuple[str, ...]
+    command: str
+
+    def describe(self) -> str:
+        firewall = f"the firewall of {format_name_list(self.node_ids)}"
+        if self.port.isdecimal():
+            return f"{firewall} blocks connections from service {self.service} to port {self.port}/tcp of the host"
+        return f"{firewall} allows connections to the host from Docker's networks, but not from service {self.service}"
+
+    def describe_fix(self) -> str:
+        fix = f"To admit the containers of cloudless, run `{self.command}` as root on {format_name_list(self.node_ids)}"
+        return f"{fix}." if self.port.isdecimal() else f"{fix}, with the port of the host's program as {self.port}."
+
+
+def list_closed_gateway_ports(record: WorkloadRecord, nodes: Sequence[NetworkNode]) -> list[ClosedGatewayPort]:
+    if HOST_GATEWAY not in record.spec.container.extra_hosts.values():
+        return []
+    service = f"{record.namespace}/{record.name}"
+    nodes_by_rule: dict[tuple[str, str], list[str]] = {}
+    for node in (node for node in nodes if node.reachable):
+        for command in node.network.firewall_cures:
+            client, port = find_gateway_client(command) or ("", "")
+            if client == service:
+                nodes_by_rule.setdefault((port, command), []).append(node.id)
+    return [ClosedGatewayPort(service, port, tuple(ids), command) for (port, command), ids in nodes_by_rule.items()]
 
 
 def list_closed_published_ports(record: WorkloadRecord, nodes: Sequence[NetworkNode]) -> Iterator[ClosedPort]:

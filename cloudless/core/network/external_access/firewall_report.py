@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from cloudless.core.network.kernel.firewall import FIREWALLD_RELOAD, find_public_port
+from cloudless.core.network.kernel.firewall import FIREWALLD_RELOAD, find_gateway_client, find_public_port
 
 
 class FirewallReport(Protocol):
@@ -25,7 +25,8 @@ class FirewallReport(Protocol):
 
 def list_cluster_commands(report: FirewallReport) -> tuple[str, ...]:
     """Return the commands for the proxy and for the traffic between nodes."""
-    commands = tuple(command for command in report.firewall_cures if not _find_service_port(report, command))
+    inbound = (command for command in report.firewall_cures if not find_gateway_client(command))
+    commands = tuple(command for command in inbound if not _find_service_port(report, command))
     return () if commands == (FIREWALLD_RELOAD,) else commands
 
 

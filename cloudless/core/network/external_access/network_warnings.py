@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from cloudless.core.model import ExecutorKind, RouteTls, ServiceSpec, WorkloadRecord, WorkloadSpec
 from cloudless.core.network.certificates.status import CertificateState, CertificateStatus
-from cloudless.core.network.external_access.closed_ports import list_closed_published_ports
+from cloudless.core.network.external_access.closed_ports import list_closed_gateway_ports, list_closed_published_ports
 from cloudless.core.network.external_access.node_network_status import (
     NetworkNode,
     list_firewall_hints,
@@ -36,6 +36,7 @@ def list_faults(
     spec = record.spec
     problems = [*_list_dns_problems(spec, nodes), *_list_unnumbered_ports(spec), *_list_publish_problems(spec, nodes)]
     problems += (f"{port.describe()}. {port.describe_fix()}" for port in list_closed_published_ports(record, nodes))
+    problems += (f"{port.describe()}. {port.describe_fix()}" for port in list_closed_gateway_ports(record, nodes))
     if spec.service.routes:
         problems += [
             *_list_proxy_problems(nodes),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from ipaddress import IPv4Network
 
 from cloudless.core.network.port_ranges import TASK_PORTS
@@ -13,8 +14,11 @@ UFW = "ufw"
 FIREWALLD = "firewalld"
 ANYWHERE = IPv4Network("0.0.0.0/0")
 _ALL_PORTS = range(65536)
+UNKNOWN_PORT = 0
+"""Appears as the placeholder PORT in a command."""
 FIREWALLD_RELOAD = "firewall-cmd --reload"
 _PUBLIC_RULE = re.compile(r"(?:allow |--add-port=)(?P<port>(?P<number>\d+)/(?P<protocol>\w+))")
+_GATEWAY_RULE = re.compile(r" port (?P<port>\w+) comment (?P<service>\S+/\S+)$")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +31,9 @@ class FirewallRule:
     source: IPv4Network = ANYWHERE
     destination: IPv4Network = ANYWHERE
     link: str = ""
+
+    def matches_link(self, name: str) -> bool:
+        return fnmatchcase(name, self.link or "*")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +54,8 @@ class Opening:
 
     If `source` is None, any source that the host's administrator has allowed is sufficient. `public` marks ports for
     external clients, for which a rule that allows all task ports from selected hosts is not sufficient. `advised` lists
-    the networks that the suggested command allows instead of `source`.
+    the networks that the suggested command allows instead of `source`. `link` is the interface at which the traffic
+    arrives, if it is known. `client` is the service, as NAMESPACE/NAME, whose containers connect to the node.
     """
 
     protocol: str
@@ -56,6 +64,8 @@ class Opening:
     source: IPv4Network | None = None
     public: bool = False
     advised: tuple[IPv4Network, ...] = ()
+    link: str = ""
+    client: str = ""
 
 
 def list_fix_commands(firewall: Firewall | None, needed: Iterable[Opening]) -> tuple[str, ...]:
@@ -63,7 +73,7 @@ def list_fix_commands(firewall: Firewall | None, needed: Iterable[Opening]) -> t
     if firewall is None:
         return ()
     format_command = _format_ufw_command if firewall.name == UFW else _format_firewalld_command
-    blocked = (opening for opening in needed if not _is_open(firewall, opening))
+    blocked = (opening for opening in needed if not is_open(firewall, opening))
     openings = (
         replace(opening, source=source) for opening in blocked for source in opening.advised or (opening.source,)
     )
@@ -77,13 +87,19 @@ def find_public_port(command: str) -> str:
     return match["port"] if match else ""
 
 
+def find_gateway_client(command: str) -> tuple[str, str] | None:
+    """Return the service that a command of `list_fix_commands` admits to a port of its node, and that port."""
+    match = _GATEWAY_RULE.search(command)
+    return (match["service"], match["port"]) if match else None
+
+
 def restrict_command(command: str, source: str) -> str:
     """Rewrite a command that opens a port to everyone, so that it admits only `source`."""
     format_rule = _format_ufw_source_rule if command.startswith(UFW) else _format_rich_rule
     return _PUBLIC_RULE.sub(lambda match: format_rule(source, match["number"], match["protocol"]), command)
 
 
-def _is_open(firewall: Firewall, opening: Opening) -> bool:
+def is_open(firewall: Firewall, opening: Opening) -> bool:
     return all(rule is not None and rule.allows for rule in _list_matching_rules(firewall, opening))
 
 
@@ -94,23 +110,27 @@ def _list_matching_rules(firewall: Firewall, opening: Opening) -> list[FirewallR
 def _find_matching_rule(firewall: Firewall, opening: Opening, number: int) -> FirewallRule | None:
     """Return the firewall rule that applies to a port, or None if no rule matches.
 
-    The client's interface and address are unknown, so the administrator's rules are assumed to specify the right ones.
+    If the client's interface or address is unknown, the administrator's rules are assumed to specify the right one.
     """
     for rule in firewall.rules_for(opening.protocol, number):
         has_task_ports = TASK_PORTS[0] in rule.ports and TASK_PORTS[-1] in rule.ports
         if opening.public and has_task_ports and (rule.link or rule.source != ANYWHERE):
             continue
+        if opening.link and not rule.matches_link(opening.link):
+            continue
         covers = (opening.source or ANYWHERE).subnet_of(rule.source)
-        if (covers or opening.source is None) if rule.allows else (covers and not rule.link):
+        if (covers or opening.source is None) if rule.allows else (covers and (opening.link or not rule.link)):
             return rule
     return None
 
 
 def _format_ufw_command(firewall: Firewall, opening: Opening) -> str:
-    ports = _format_ports(opening, ":")
+    ports = "PORT" if opening.lowest == UNKNOWN_PORT else _format_ports(opening, ":")
     rule = f"allow {ports}/{opening.protocol}"
     if opening.source is not None:
         rule = _format_ufw_source_rule(str(opening.source), ports, opening.protocol)
+    if opening.client:
+        rule += f" comment {opening.client}"
     # `prepend` overrides a broader deny rule. The second command replaces a rule that differs only in its action.
     is_denied = any(not matched.allows for matched in _list_matching_rules(firewall, opening) if matched)
     return f"ufw prepend {rule} && ufw {rule}" if is_denied else f"ufw {rule}"

@@ -1,10 +1,22 @@
 """Advice about a closed port names its service and says who could connect afterward."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from cloudless.core.model import NodeNetwork, Port, PortProtocol, Route, RouteTls, ServicePort, ServiceSpec
+from cloudless.adapters.nftables.firewalls import read_ufw
+from cloudless.core.model import (
+    ContainerSettings,
+    NodeNetwork,
+    Port,
+    PortProtocol,
+    Route,
+    RouteTls,
+    ServicePort,
+    ServiceSpec,
+    TaskSpec,
+)
 from cloudless.core.model.network.encryption import OFF, ON, TESTING, NetworkEncryption
 from cloudless.core.monitoring.doctor.problem_rules import merge_problems
 from cloudless.core.monitoring.problem_groups.arrangement import arrange_problems
@@ -13,6 +25,7 @@ from cloudless.core.network.external_access.node_network_status import list_node
 from cloudless.core.network.external_access.workload_addresses import list_entries
 from cloudless.core.network.kernel.diagnostics import list_openings
 from cloudless.core.network.kernel.firewall import UFW, Firewall, FirewallRule, list_fix_commands
+from cloudless.core.network.kernel.gateway_ports import list_gateway_openings
 from cloudless.core.network.kernel.host_network import Host
 from cloudless.core.network.port_ranges import TASK_PORTS
 from cloudless.core.network.service_map import MappedNode, ServiceMap
@@ -126,3 +139,52 @@ def test_encryption_needs_both_udp_ports_from_the_other_nodes(state):
     expected = () if state == OFF else ("ufw allow proto udp from 10.0.0.2 to any port 31900:31901",)
     assert list_fix_commands(Firewall(name=UFW), openings) == expected
     assert list_fix_commands(Firewall(name=UFW, rules=(FirewallRule(ports=TASK_PORTS),)), openings) == ()
+
+
+GATEWAY = ContainerSettings(extra_hosts={"host.docker.internal": "host-gateway"})
+MODEL = {"MODEL_URL": "http://host.docker.internal:11434"}
+FOR_DOCKER = ("-i docker0 -p tcp --dport 11434 -j ACCEPT", "-s 172.16.0.0/12 -j ACCEPT")
+ADMIT = "ufw allow proto tcp from 10.219.0.0/16 to any port {} comment shop/chat"
+
+
+def list_gateway_commands(env, rules, container=GATEWAY):
+    firewall = read_ufw(["-A ufw-before-input -j ufw-user-input", *(f"-A ufw-user-input {rule}" for rule in rules)])
+    task = SimpleNamespace(namespace="shop", workload="chat", spec=TaskSpec(env=env, container=container))
+    openings = list_gateway_openings(ServiceMap(), Host(node_id="h1", firewall=firewall), [task], "10.219.0.0/16")
+    return list_fix_commands(firewall, openings)
+
+
+@pytest.mark.parametrize(
+    ("env", "rules", "ports"),
+    [
+        (MODEL, FOR_DOCKER, [11434]),
+        (MODEL, (), [11434]),
+        (MODEL, ("-s 10.219.0.0/16 -p tcp --dport 11434 -j ACCEPT",), []),
+        (MODEL, ("-i br-+ -j ACCEPT",), []),
+        (MODEL, ("-p tcp --dport 11434 -j ACCEPT",), []),
+        ({"STATSD": "host.docker.internal:8125"}, ("-s 10.219.0.0/16 -p udp --dport 8125 -j ACCEPT",), []),
+        ({"DB_HOST": "host.docker.internal", "DB_PORT": "3307", "PORT": "80"}, (), [3307]),
+        ({"DB": "postgres://app@host.docker.internal/app", "API": "my.host.docker.internal:81"}, (), [5432]),
+        ({}, FOR_DOCKER, ["PORT", 11434]),
+        ({}, (*FOR_DOCKER, "-s 10.219.0.0/16 -p tcp --dport 3306 -j ACCEPT"), []),
+        ({}, ("-s 172.31.0.0/16 -j ACCEPT", "-p tcp --dport 22 -j ACCEPT"), []),
+    ],
+)
+def test_the_rule_for_a_program_on_the_host_names_its_port(env, rules, ports):
+    assert list_gateway_commands(env, rules) == tuple(map(ADMIT.format, ports))
+
+
+@pytest.mark.parametrize("container", [ContainerSettings(), replace(GATEWAY, host_network=True)])
+def test_a_container_that_does_not_use_the_gateway_needs_no_rule(container):
+    assert list_gateway_commands(MODEL, FOR_DOCKER, container) == ()
+
+
+def test_up_and_doctor_name_the_rule_only_for_the_service_that_uses_the_host():
+    shop = build_shop(*list_gateway_commands(MODEL, FOR_DOCKER))
+    shop.add("chat", container=GATEWAY)
+    shop.add("other", container=GATEWAY)
+    (problem,) = list_advice(shop)
+    assert problem.message.endswith("blocks connections from service shop/chat to port 11434/tcp of the host")
+    assert f"run `{ADMIT.format(11434)}` as root" in problem.fix
+    assert list_deployment_advice(shop, "shop", "chat") == [f"{problem.message}. {problem.fix}"]
+    assert list_deployment_advice(shop, "shop", "other") == []
