@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
+from cloudless.client.transport.read_cache import forget_reads
+
 
 class Canceled(BaseException):
     """The operation was canceled. Like KeyboardInterrupt, this exception passes through retry loops."""
@@ -83,6 +85,7 @@ def sleep(seconds: float) -> None:
         time.sleep(seconds)
     else:
         scope.sleep(seconds)
+    forget_reads()
 
 
 @contextmanager

@@ -25,6 +25,7 @@ from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.level_guard import LevelGuard
+from cloudless.client.transport.read_cache import forget_reads, send_once
 from cloudless.client.transport.rpc_catalog import GET_STATUS, Method
 from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
@@ -163,6 +164,9 @@ class Client:
         Raises the coordinator's typed error, or Unavailable if no coordinator responded. Raises CommitUncertain if a
         failed request may have taken effect.
         """
+        return send_once(self, method, request, partial(self._call, method, request, timeout_s))
+
+    def _call(self, method: Method[Q, A], request: Q, timeout_s: float | None) -> A:
         request = with_request_id(method, request)
         attempts = self._attempts(method, timeout_s or self.timeout_s, request.ByteSize())
         while True:
@@ -208,6 +212,7 @@ class Client:
                 self._wait_before_retry(failure, attempts)
             finally:
                 call.cancel()
+                forget_reads()
 
     def duplex(self, method: Method[Q, A], open_requests: Callable[[], Iterator[Q]]) -> Iterator[A]:
         """Yield the responses of a bidirectional streaming RPC.
@@ -234,6 +239,7 @@ class Client:
                 self._wait_before_retry(to_failure(error, attempts.address, method.has_side_effects), attempts)
             finally:
                 call.cancel()
+                forget_reads()
 
     def _wait_before_retry(self, failure: Failure, attempts: Failover) -> None:
         """Sleep before retrying a failed RPC. Raise the final error if the RPC must not be retried."""

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from cloudless.client.transport.rpc_catalog import GET_CONFIG, LIST_CONFIGS, SET_CONFIG
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.project_record import RECORD_CONFIG, ProjectRecord, decode_record, encode_record
-from cloudless.errors import Conflict
+from cloudless.errors import Conflict, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest, ListConfigsRequest, SetConfigRequest
 
@@ -62,10 +62,10 @@ def update_record(client: Client, namespace: str, change: Callable[[ProjectRecor
 
 
 def _read_with_revision(client: Client, namespace: str) -> tuple[ProjectRecord, int]:
-    configs = client.call(LIST_CONFIGS, ListConfigsRequest(namespace=namespace)).configs
-    if not any(config.name == RECORD_CONFIG for config in configs):
+    try:
+        response = client.call(GET_CONFIG, GetConfigRequest(namespace=namespace, name=RECORD_CONFIG))
+    except NotFound:
         return ProjectRecord(), 0
-    response = client.call(GET_CONFIG, GetConfigRequest(namespace=namespace, name=RECORD_CONFIG))
     if (record := decode_record(response.value)) is None:
         raise Conflict(
             f"config {RECORD_CONFIG} in namespace {namespace} is not a valid Compose project record",

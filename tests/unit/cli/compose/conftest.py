@@ -5,6 +5,7 @@ import pytest
 from cloudless.cli.options import confirmation
 from cloudless.client.compose import project_apply
 from cloudless.client.transport import rpc_catalog
+from cloudless.errors import NotFound
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import LEVEL, Cluster, accept_manifests, has_written
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -28,6 +29,7 @@ def coordinator():
         made.answer(method, method.response())
     for method in (rpc_catalog.DELETE_VOLUME, rpc_catalog.SET_CONFIG):
         made.answer(method, method.response())
+    made.answer(rpc_catalog.GET_CONFIG, NotFound("no such config"))
     made.answer(rpc_catalog.APPLY_WORKLOAD, accept_manifests)
     made.answer(rpc_catalog.GET_STATUS, rpc_catalog.GET_STATUS.response(feature_level=LEVEL))
     for name in (

@@ -11,6 +11,7 @@ from cloudless.client.transport import rpc_catalog
 from cloudless.core.compose.names import NAME_ANNOTATION, SERVICE_ANNOTATION
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.versions import level_of
+from cloudless.errors import NotFound
 from cloudless.rpc.v1 import objects_pb2, secret_pb2, volume_pb2, workload_pb2
 
 LEVEL = level_of(__version__)
@@ -89,7 +90,7 @@ class Cluster:
             rpc_catalog.SET_SECRET: lambda request: self._set(self.secrets, request, secret_pb2.SetSecretResponse),
             rpc_catalog.LIST_CONFIGS: self.list_configs,
             rpc_catalog.LIST_SECRETS: lambda r: secret_pb2.ListSecretsResponse(secrets=self._list(self.secrets, r)),
-            rpc_catalog.GET_CONFIG: lambda r: secret_pb2.GetConfigResponse(value=self.configs[r.namespace, r.name][-1]),
+            rpc_catalog.GET_CONFIG: self.get_config,
             rpc_catalog.COMPARE_SECRET: self._compare_secret,
             rpc_catalog.WHO_AM_I: lambda _: rpc_catalog.WHO_AM_I.response(name=self.user),
         }
@@ -108,6 +109,10 @@ class Cluster:
 
     def list_configs(self, request):
         return secret_pb2.ListConfigsResponse(configs=self._list(self.configs, request))
+
+    def get_config(self, request):
+        versions = self.configs.get((request.namespace, request.name))
+        return secret_pb2.GetConfigResponse(value=versions[-1]) if versions else NotFound("no such config")
 
     def _apply(self, request):
         manifests = list(yaml.safe_load_all(request.manifest))

@@ -9,7 +9,7 @@ from cloudless.client.operations.artifacts.artifact_index import read_folder
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.artifacts.index_encoding import digest_of, encode_index
 from cloudless.core.compose.names import to_hashed_name
-from cloudless.errors import Denied
+from cloudless.errors import Denied, NotFound
 from cloudless.rpc.v1 import artifact_pb2, objects_pb2, secret_pb2, workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import has_written, hold, service, specs, write
@@ -40,7 +40,8 @@ def project(coordinator, folder, monkeypatch):
     coordinator.answer(rpc_catalog.LIST_ARTIFACTS, artifact_pb2.ListArtifactsResponse(artifacts=[site]))
     coordinator.answer(rpc_catalog.LIST_SECRETS, secret_pb2.ListSecretsResponse(secrets=[{"name": "key"}]))
     coordinator.answer(rpc_catalog.LIST_CONFIGS, secret_pb2.ListConfigsResponse(configs=[{"name": "conf"}]))
-    coordinator.answer(rpc_catalog.GET_CONFIG, secret_pb2.GetConfigResponse(value=b"one"))
+    configs = {"conf": secret_pb2.GetConfigResponse(value=b"one")}
+    coordinator.answer(rpc_catalog.GET_CONFIG, lambda request: configs.get(request.name, NotFound("no such config")))
     monkeypatch.setattr(folder_versions, "read_index", lambda *_: index)
     coordinator.answer(rpc_catalog.COMPARE_SECRET, Denied("a viewer cannot compare secrets"))
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, plan)

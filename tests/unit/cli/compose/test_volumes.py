@@ -80,9 +80,9 @@ def test_an_existing_project_keeps_a_volume_that_has_lost_its_record(compose, cl
 
 
 def convert_without_cluster(compose, coordinator, cluster):
-    coordinator.answer(rpc_catalog.LIST_CONFIGS, Denied("not signed in"))
+    coordinator.answer(rpc_catalog.GET_CONFIG, Denied("not signed in"))
     done = compose("convert")
-    coordinator.answer(rpc_catalog.LIST_CONFIGS, cluster.list_configs)
+    coordinator.answer(rpc_catalog.GET_CONFIG, cluster.get_config)
     assert "cannot look up the project's volumes" in done.stderr
     return done.stdout
 
