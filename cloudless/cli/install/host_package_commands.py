@@ -11,8 +11,19 @@ INSTALL_COMMANDS = {
     "pacman": "pacman -S --needed --noconfirm",
     "apk": "apk add",
 }
-UNATTENDED = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C"}
+UNATTENDED = {
+    "DEBIAN_FRONTEND": "noninteractive",
+    "NEEDRESTART_SUSPEND": "1",
+    "ZYPP_LOCK_TIMEOUT": "240",
+    "LC_ALL": "C",
+}
 """The environment in which a package manager neither prompts nor restarts other services."""
+UPDATE_APT = """for attempt in $(seq 80); do
+  output=$(apt-get update -qq 2>&1) && break
+  case $output in *"Could not get lock"*) sleep 3 ;; *) break ;; esac
+done
+echo "$output\""""
+"""On a new server, an automatic update often holds the lock, and `apt-get update` has no option to wait for it."""
 NO_BTRFS = "the kernel does not support Btrfs, so this host cannot store protected volumes; backups still work"
 _PACKAGE_NAMES = {("dnf", "iproute2"): "iproute", ("zypper", "btrfs-progs"): "btrfsprogs"}
 

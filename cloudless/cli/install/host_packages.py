@@ -14,6 +14,7 @@ from cloudless.cli.install.host_package_commands import (
     INSTALL_COMMANDS,
     NO_BTRFS,
     UNATTENDED,
+    UPDATE_APT,
     build_install_command,
     summarize_failure,
 )
@@ -66,16 +67,16 @@ def _install(packages: tuple[str, ...], is_installed: Callable[[], bool]) -> Non
     if program is None:
         raise StartupError("no supported package manager was found", hint=f"install {' and '.join(packages)}")
     command = build_install_command(program, packages)
-    output = (_run("apt-get update -qq") if program == "apt-get" else "") + _run(command)
+    output = (_run(["/bin/sh", "-c", UPDATE_APT]) if program == "apt-get" else "") + _run(command.split())
     if not is_installed():
         raise StartupError(summarize_failure(output), hint=f"run `{command}`, then restart the agent")
 
 
-def _run(command: str) -> str:
+def _run(command: list[str]) -> str:
     environ = {**os.environ, **UNATTENDED}
     try:
         result = subprocess.run(
-            command.split(), input=b"", capture_output=True, timeout=INSTALL_TIMEOUT_S, env=environ, check=False
+            command, input=b"", capture_output=True, timeout=INSTALL_TIMEOUT_S, env=environ, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return f"error: {error}\n"

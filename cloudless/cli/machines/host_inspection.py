@@ -32,6 +32,7 @@ say() {{ printf '{_MARK}%s=%s\n' "$1" "$2"; }}
 say system "$(uname -s)"
 say machine "$(uname -m)"
 say name "$(uname -n)"
+say instance "$(cat /proc/sys/kernel/random/boot_id) $(readlink /proc/self/ns/uts)"
 say time "$(date +%s)"
 sudo=
 if [ "$(id -u)" = 0 ]; then say root yes
@@ -80,6 +81,7 @@ class Host:
     """The result of inspecting a remote host.
 
     - `name` is the node ID derived from the host name, or "" if the host has no unique name.
+    - `instance` is equal for two SSH targets that lead to the same running system.
     - `build` is the build that `node add` installed, or "" if cloudless must be installed again.
     - `is_broken` means that cloudless is installed but does not start.
     - `has_outdated_python` means that cloudless uses an older Python than the host's default. Such a Python is usually
@@ -101,6 +103,7 @@ class Host:
     former: Mapping[str, str]
     replacement: tuple[str, ...]
     recovery: str = ""
+    instance: str = ""
 
 
 def parse_host(text: str, now_s: float) -> Host:
@@ -127,6 +130,7 @@ def parse_host(text: str, now_s: float) -> Host:
         former=_read_ids(values, "former-"),
         replacement=tuple(values.get("replacement", "").split()),
         recovery=values.get("recovery", ""),
+        instance=values.get("instance", ""),
     )
 
 
@@ -158,7 +162,8 @@ def _describe_missing_python(pythons: Sequence[Python]) -> str:
     newest = max(pythons, key=lambda python: python.version)
     return (
         f"the host has Python {'.'.join(map(str, newest.version))} ({newest.path}), but cloudless requires Python "
-        f"{minimum} or newer; use Ubuntu 24.04 or Debian 12 or newer. On RHEL 9, run `dnf install python3.12`"
+        f"{minimum} or newer; use Ubuntu 24.04 or Debian 12 or newer. On RHEL 9 or Amazon Linux 2023, run "
+        "`dnf install python3.12`"
     )
 
 

@@ -1,14 +1,54 @@
-"""Check that a host that is being added does not take the name of another host in the cluster."""
+"""Give each host that is being added a name that no other host in the cluster has."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cloudless.cli.machines.host_inspection import derive_node_id
 from cloudless.cli.machines.membership import Membership
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
 from cloudless.cli.output.object_views import qualified
+from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.errors import AlreadyExists
+
+
+def derive_name_from_target(target: str, host_name: str = "") -> str:
+    """Return a node ID such as "ubuntu-203-0-113-7" for an IP address, or else the name in the SSH target."""
+    address = _get_address(target)
+    if not is_ip(address):
+        return derive_node_id(address)
+    return derive_node_id(f"{host_name[:20] or 'node'}-{address.replace('.', '-')}")
+
+
+def rename_namesakes(machines: Sequence[Machine], cluster: Membership | None) -> None:
+    """Name each new host after its SSH target if another host has the same host name.
+
+    Installed hosts count too, so that repeating an interrupted command selects the same names.
+    """
+    hosts = [(machine, machine.host) for machine in machines if machine.host and not machine.error]
+    for machine, host in hosts:
+        if host.installed or host.former or machine.id != host.name:
+            continue
+        namesakes = [other for peer, other in hosts if peer is not machine and host.name in (other.name, peer.id)]
+        if any(other.instance == host.instance for other in namesakes):
+            continue  # One host was listed twice, which is rejected.
+        is_shared = bool(namesakes) or (cluster is not None and _is_used_elsewhere(cluster, machine))
+        if is_shared and (name := derive_name_from_target(machine.ssh.target, host.name)) not in ("", machine.id):
+            machine.report(f"another host also has the name {host.name}, so this host is named {name}")
+            machine.id = name
+
+
+def _is_used_elsewhere(cluster: Membership, machine: Machine) -> bool:
+    """A node at the same address is this host before a reinstallation, whose failure is not detected yet."""
+    node = cluster.nodes.get(machine.id)
+    if node is not None and node.info.address.rpartition(":")[0].strip("[]") == _get_address(machine.ssh.target):
+        return False
+    return machine.id in cluster.list_live(AGENT) | cluster.list_live(COORDINATOR)
+
+
+def _get_address(target: str) -> str:
+    return target.removeprefix("ssh://").rpartition("@")[2].strip("[]")
 
 
 def check_name(cluster: Membership, machine: Machine, roles: Sequence[str]) -> None:

@@ -29,7 +29,7 @@ from cloudless.cli.machines.admin_login import sign_in_to_new_cluster
 from cloudless.cli.machines.client_addresses import remember_client_addresses
 from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.membership import Membership, query_membership
-from cloudless.cli.machines.name_conflicts import check_name
+from cloudless.cli.machines.name_conflicts import check_name, derive_name_from_target, rename_namesakes
 from cloudless.cli.machines.public_addresses import find_public_addresses, store_public_address
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import (
@@ -92,6 +92,8 @@ class Provisioner:
         _run_concurrently(self.machines, self._inspect)
         if outage is not None:
             self._repair_coordinators(outage)
+        if not self.request.name:
+            rename_namesakes(self.machines, self.membership)
 
     def check_hosts(self) -> None:
         self._reject_duplicate_names()
@@ -126,7 +128,10 @@ class Provisioner:
             self.before_joining(self.membership.nodes.keys(), joining)
 
     def _get_request(self, machine: Machine) -> ProvisionRequest:
-        return self.host_requests.get(machine.ssh.target, self.request)
+        request, host = self.host_requests.get(machine.ssh.target, self.request), machine.host
+        if host is None or machine.id == host.name or request.role in {**host.former, **host.installed}:
+            return request
+        return replace(request, name=machine.id)  # The installer would use the host name.
 
     def _store_public_addresses(self, machines: Iterable[Machine], addresses: Mapping[str, str]) -> None:
         for machine in machines:
@@ -150,7 +155,7 @@ class Provisioner:
         return machine.host is not None and bool(roles & machine.host.installed.keys())
 
     def _inspect(self, machine: Machine) -> None:
-        machine.inspect(self.request.name, self.request.roles)
+        machine.inspect(self.request.name, self.request.roles, derive_name_from_target(machine.ssh.target))
 
     def _repair_coordinators(self, outage: Unavailable) -> None:
         """Reinstall the coordinators whose program does not start, while the cluster is unavailable.
@@ -178,7 +183,7 @@ class Provisioner:
             if counts[machine.id] > 1:
                 raise AlreadyExists(
                     f"the node name {machine.id} is used by {counts[machine.id]} of the hosts that you are adding",
-                    hint="add the hosts one at a time, each with a different --name",
+                    hint="list each host only once, or add the hosts one at a time, each with a different --name",
                 )
             if self.membership is not None:
                 check_name(self.membership, machine, self._get_request(machine).roles)

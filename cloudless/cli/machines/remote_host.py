@@ -72,14 +72,16 @@ class Machine:
         if error.hint:
             self.report(f"hint: {error.hint}")
 
-    def inspect(self, name: str, roles: Sequence[str]) -> Host:
+    def inspect(self, name: str, roles: Sequence[str], fallback: str = "") -> Host:
         """Inspect the host and determine its node ID. Raises BadSettings or InvalidSpec.
 
-        Unless `name` is given, the ID is the name under which one of `roles` was installed, or else the host name.
+        Unless `name` is given, the ID is the name under which one of `roles` was installed, or else the name of the
+        host's other service, the host name or `fallback`.
         """
         self.host = host = parse_host(self.ssh.run("sh -s", INSPECT_SCRIPT.encode()).out, time.time())
         known_ids = {**host.former, **host.installed}
-        self.id = name or next((known_ids[role] for role in roles if role in known_ids), host.name)
+        ids = (name, *(known_ids.get(role) for role in roles), *host.installed.values(), host.name)
+        self.id = next(filter(None, ids), fallback)
         if not self.id:
             problem = FieldViolation(
                 "--name", "cannot derive a unique node name from the remote host name; specify a name"

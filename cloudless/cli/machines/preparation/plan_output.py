@@ -111,7 +111,7 @@ def _describe_cluster(plan: Plan) -> Iterator[str]:
     if any(host.firewall.name == UFW and host.ports.web for host in plan.joining):
         yield "Unlike with Docker, ufw also applies to published ports. `cloudless up` prints the rule that opens one."
     if plan.encryption == ON:
-        yield "WireGuard is installed if it is missing, and encrypts the traffic between the hosts."
+        yield "WireGuard encrypts the traffic between the hosts."
     elif plan.encryption:
         yield "Encryption is turned off, so the traffic between all hosts is plain text."
     if plan.service_range:

@@ -13,7 +13,7 @@ from cloudless.cli.machines.preparation.firewall import plan_firewall
 from cloudless.cli.machines.preparation.packages import plan_packages
 from cloudless.cli.machines.preparation.plan import HostPlan, Plan, require_no_failure
 from cloudless.cli.machines.preparation.ports import list_ports
-from cloudless.cli.machines.preparation.survey import map_hosts, run_probe, survey_host
+from cloudless.cli.machines.preparation.survey import map_hosts, run_probe, survey_booted_host, survey_host
 from cloudless.cli.machines.public_addresses import find_public_addresses, is_global
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import AGENT, COORDINATOR
@@ -59,7 +59,7 @@ def run_step(
 
 
 def _survey(host: HostPlan, machine: Machine) -> None:
-    host.survey = survey_host(machine)
+    host.survey = survey_booted_host(machine) if host.new_roles else survey_host(machine)
 
 
 def _propose_public_addresses(plan: Plan) -> None:

@@ -33,13 +33,18 @@ _RECVERR_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (s
 
 
 def observe_host(programs: list[str]) -> dict[str, Any]:
-    modules = _read(f"/lib/modules/{platform.release()}/modules.dep")
-    distribution = re.search(r"^ID=[\"']?([\w.-]+)", _read("/etc/os-release"), re.MULTILINE)
+    modules = "".join(_read(f"/lib/modules/{platform.release()}/modules.{kind}") for kind in ("dep", "builtin"))
+    os_release = dict(re.findall(r"^(\w+)=[\"']?([\w.-]+)", _read("/etc/os-release"), re.MULTILINE))
     listeners = _list_listeners()
     return {
-        "distribution": distribution[1] if distribution else "",
+        "distribution": os_release.get("ID", ""),
+        "codename": os_release.get("VERSION_CODENAME", ""),
+        "kernel": platform.release(),
+        "runs_cloud_init": bool(_read("/run/cloud-init/status.json")) and not _read("/run/cloud-init/result.json"),
         "programs": [name for name in programs if shutil.which(name, path=_PATH)],
         "has_btrfs": "\tbtrfs" in _read("/proc/filesystems") or "/btrfs.ko" in modules,
+        "has_wireguard": os.path.exists("/sys/module/wireguard") or "/wireguard.ko" in modules,
+        "lacks_addrtype": bool(modules) and "/xt_addrtype.ko" not in modules,
         "has_apparmor": _read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
         "has_docker_socket": os.path.exists("/var/run/docker.sock"),
         "has_docker_snap": os.path.exists("/snap/bin/docker"),

@@ -17,8 +17,19 @@ from cloudless.errors import StartupError, Unavailable
 
 T = TypeVar("T")
 R = TypeVar("R")
+CLOUD_INIT_TIMEOUT_S = 600
 _CONCURRENT_HOSTS_MAX = 8
-_PROGRAMS = (*INSTALL_COMMANDS, "dockerd", "nft", "ip", "mkfs.btrfs", "apparmor_parser")
+_PROGRAMS = (
+    *INSTALL_COMMANDS,
+    "dockerd",
+    "nft",
+    "ip",
+    "mkfs.btrfs",
+    "apparmor_parser",
+    "wg",
+    "wireguard-go",
+    "wireguard",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,12 +38,18 @@ class Survey:
 
     `docker_unit` holds the systemd states of Docker, such as "active" and "enabled". `routes` holds pairs of a network
     and an interface. `settings` holds the network settings of each installed service. `wildcard_ports` are the
-    `listening_ports` that are bound to all addresses.
+    `listening_ports` that are bound to all addresses. `lacks_addrtype` refers to a kernel module that Docker's iptables
+    rules need.
     """
 
     distribution: str = ""
+    codename: str = ""
+    kernel: str = ""
+    runs_cloud_init: bool = False
     programs: Collection[str] = ()
     has_btrfs: bool = True
+    has_wireguard: bool = True
+    lacks_addrtype: bool = False
     has_apparmor: bool = False
     has_docker_socket: bool = False
     has_docker_snap: bool = False
@@ -51,6 +68,20 @@ def survey_host(machine: Machine) -> Survey:
     except ValueError as error:
         raise StartupError(f"cannot read the settings in /etc/cloudless on {machine.ssh.target}: {error}") from error
     return Survey(**values)
+
+
+def survey_booted_host(machine: Machine) -> Survey:
+    """SSH starts before cloud-init has written the package sources, installed packages and configured the firewall."""
+    survey = survey_host(machine)
+    if not survey.runs_cloud_init:
+        return survey
+    machine.report("waiting for cloud-init to finish setting up the host")
+    # The exit code is ignored, because cloud-init also reports the errors of unrelated steps.
+    machine.ssh.run(machine.as_root(["timeout", str(CLOUD_INIT_TIMEOUT_S), "cloud-init", "status", "--wait"]))
+    survey = survey_host(machine)
+    if survey.runs_cloud_init:
+        machine.report("warning: cloud-init has not finished; if the installation fails, run it again later")
+    return survey
 
 
 def run_probe(machine: Machine, function: Callable[..., R], *arguments: Any) -> R:

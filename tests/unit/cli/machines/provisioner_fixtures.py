@@ -65,7 +65,7 @@ def rig(tmp_path, monkeypatch):
         home = tmp_path / address
         home.mkdir()
         said = {"system": "Linux", "name": name, "root": "yes", "python": "3.12 glibc /usr/bin/python3"}
-        said |= {"systemd": "yes", **more}
+        said |= {"systemd": "yes", "instance": address, **more}
         (home / "look").write_text("".join(f"cloudless-host:{key}={value}\n" for key, value in said.items()))
         (home / "program").write_text(HOST.format(home=home, name=name, code=code))
         (home / "program").chmod(0o755)

@@ -23,7 +23,7 @@ from cloudless.errors import StartupError
 from cloudless.settings import AgentSettings
 
 PORTS = list_ports({"agent": {}}, free_ports=True)
-TOOLS = ("apt-get", "nft", "ip", "mkfs.btrfs")
+TOOLS = ("apt-get", "nft", "ip", "wg", "mkfs.btrfs")
 
 
 def plan_ufw(*rules, peer="10.0.0.2"):
@@ -81,12 +81,17 @@ def test_only_the_marked_rules_of_a_peer_are_removed(monkeypatch):
 @pytest.mark.parametrize(
     ("survey", "settings", "names", "starts_docker"),
     [
-        (Survey(programs=TOOLS, has_apparmor=True), {}, ("docker.io", "ca-certificates", "apparmor"), True),
+        (
+            Survey(programs=TOOLS, has_apparmor=True, codename="bookworm"),
+            {},
+            ("docker.io", "ca-certificates", "apparmor"),
+            True,
+        ),
         (Survey(programs=(*TOOLS, "dockerd"), docker_unit=("active", "enabled")), {}, (), False),
         (Survey(programs=(*TOOLS, "dockerd"), docker_unit=("active", "disabled")), {}, (), True),
         (Survey(programs=TOOLS, has_docker_snap=True), {}, (), False),
         (Survey(programs=TOOLS), {"CLOUDLESS_DOCKER_HOST": "unix:///run/other.sock"}, (), False),
-        (Survey(programs=TOOLS[:3], has_btrfs=False), {"CLOUDLESS_DOCKER_ENABLED": "false"}, (), False),
+        (Survey(programs=TOOLS[:4], has_btrfs=False), {"CLOUDLESS_DOCKER_ENABLED": "false"}, (), False),
     ],
 )
 def test_docker_is_installed_only_if_it_is_missing_and_wanted(survey, settings, names, starts_docker):

@@ -125,8 +125,27 @@ def test_a_host_that_fails_does_not_hold_up_the_others(rig, tmp_path, capsys):
     assert "10.0.0.6: hint: check that `ssh -p 22 10.0.0.6 true` works, then try again" in capsys.readouterr().err
 
 
-def test_two_hosts_of_one_name_are_refused_before_anything_is_changed(rig, tmp_path):
-    homes = [rig("10.0.0.7", "raspberrypi"), rig("10.0.0.8", "raspberrypi")]
+@pytest.mark.parametrize(("host_name", "prefix"), [("ubuntu", "ubuntu"), ("localhost", "node")])
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_hosts_of_one_name_are_named_after_their_targets(rig, tmp_path, host_name, prefix, is_repeated):
+    names, cluster = [f"{prefix}-10-0-0-7", f"{prefix}-10-0-0-8", "web3"], Cluster()
+    rig("10.0.0.7", host_name, **({"agent": names[0]} if is_repeated else {}))
+    homes = [rig("10.0.0.8", host_name), rig("web3", host_name)]
+    assert add(tmp_path, cluster, "root@10.0.0.7", "root@10.0.0.8", "web3") == [None] * 3
+    assert sorted(name for _, name in cluster.let_in) == names
+    assert [(home / "words").read_text().split()[-2:] for home in homes] == [["--name", name] for name in names[1:]]
+
+
+def test_a_further_service_gets_the_name_of_the_installed_one(rig, tmp_path):
+    home, cluster = rig("10.0.0.7", "ubuntu", coordinator="ubuntu-10-0-0-7"), Cluster()
+    (home / "program").write_text((home / "program").read_text().replace(">", ">>", 1))
+    assert add(tmp_path, cluster, "10.0.0.7") == [None]
+    assert cluster.let_in == [("agent", "ubuntu-10-0-0-7")]
+    assert "--name\nubuntu-10-0-0-7\n" in (home / "words").read_text()
+
+
+def test_one_host_with_two_addresses_is_refused_before_anything_is_changed(rig, tmp_path):
+    homes = [rig("10.0.0.7", "raspberrypi", instance="same"), rig("10.0.0.8", "raspberrypi", instance="same")]
     faults = add(tmp_path, Cluster(), "10.0.0.7", "10.0.0.8")
     assert faults == ["the node name raspberrypi is used by 2 of the hosts that you are adding"] * 2
     assert not any((home / "archive").exists() for home in homes)
@@ -135,10 +154,13 @@ def test_two_hosts_of_one_name_are_refused_before_anything_is_changed(rig, tmp_p
 def test_a_host_never_takes_the_place_of_a_living_one_of_its_name(rig, tmp_path):
     rig("10.0.0.7", "raspberrypi")
     cluster = Cluster("raspberrypi")
-    assert add(tmp_path, cluster, "10.0.0.7") == [
-        "the name raspberrypi is already used by another agent in the cluster"
-    ]
-    assert cluster.let_in == []
+    conflict = "the name raspberrypi is already used by another agent in the cluster"
+    assert add(tmp_path, cluster, "10.0.0.7", name="raspberrypi") == [conflict]
+    cluster.nodes["raspberrypi"].info.address = "10.0.0.7:8090"
+    assert add(tmp_path, cluster, "10.0.0.7") == [conflict]
+    cluster.nodes["raspberrypi"].info.address = "10.0.0.6:8090"
+    assert add(tmp_path, cluster, "10.0.0.7") == [None]
+    assert cluster.let_in == [("agent", "raspberrypi-10-0-0-7")]
 
 
 def test_coordinators_join_together_since_the_second_votes_only_with_a_third(rig, tmp_path):
