@@ -49,10 +49,21 @@ class ConnectionSettings:
     context_applied: bool = False
     _matched_context: str | None = None
     _ci_session: CiSession | None = None
+    _prepared_client: Client | None = None
 
     def has_target(self) -> bool:
         """Return whether addresses, a CI credential or a context select a cluster."""
         return self.coordinators_given or self.ci_credential is not None or self.find_context() is not None
+
+    def prepare_client(self) -> None:
+        """Start connecting in the background, and keep the client for the next call of `client`."""
+        self._prepared_client = self.client()
+        self._prepared_client.start_connecting()
+
+    def close_prepared_client(self) -> None:
+        """Close the prepared client if nobody has taken it."""
+        if self._prepared_client is not None:
+            self.client().close()
 
     def client(self) -> Client:
         """Create a client for the selected coordinators.
@@ -62,6 +73,9 @@ class ConnectionSettings:
         """
         from cloudless.client.transport.sync_client import Client
 
+        if (prepared := self._prepared_client) is not None:
+            self._prepared_client = None
+            return prepared
         known, credentials = self._load_known_coordinators(), self.credentials()
 
         def explain(silence: NoCoordinatorReachable) -> CloudlessError:

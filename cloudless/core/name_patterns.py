@@ -18,3 +18,11 @@ SECRET_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 """Valid names of secrets. The names are used as file names, and many look like environment variables."""
 
 REQUEST_ID_PATTERN = re.compile(r"[A-Za-z0-9._-]{1,128}")
+
+_HOSTNAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+VOLUME_HOSTNAMES_MAX = 16
+"""The number of replicas whose names one volume records. Every backup in a repository's record repeats them."""
+
+
+def is_hostname(text: str) -> bool:
+    return _HOSTNAME.fullmatch(text) is not None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import closing
 
 import click
@@ -16,13 +16,12 @@ from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 _NUMBER_WIDTH = len("-1")
 
 
-def print_service_logs(connect: Callable[[], Client], requests: Mapping[str, ReadLogsRequest], *, marked: bool) -> None:
-    """Print the logs through a new client.
+def print_service_logs(client: Client, requests: Mapping[str, ReadLogsRequest], *, marked: bool) -> None:
+    """Print the logs, and close the client.
 
     The client is not closed after Ctrl-C. `timeout` sends the signal twice, and a second interrupt while gRPC closes a
     channel with open streams would make the process hang.
     """
-    client = connect()
     width, terminal = max(map(len, requests), default=0) + _NUMBER_WIDTH, sys.stdout.isatty()
     has_output = False
     with closing(read_service_logs(client, requests, with_slots=marked)) as outputs:

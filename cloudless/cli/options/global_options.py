@@ -30,6 +30,13 @@ def current() -> Options:
     return options
 
 
+def connect_early() -> None:
+    """Start the TCP and TLS handshakes, so that they overlap with the command's imports. Call this before them."""
+    options = current()
+    options.prepare_client()
+    click.get_current_context().call_on_close(options.close_prepared_client)
+
+
 def given_options() -> Options:
     """Return the global options as the user specified them. Defaults from the current context are not applied.
 

@@ -293,10 +293,13 @@ class Compose(SessionBound):
         Raises:
             NotFound: The project is not deployed.
         """
+        from cloudless.client.compose.deployed_project import list_tasks
         from cloudless.client.compose.status import list_statuses, read_project
+        from cloudless.client.transport.read_cache import reuse_reads
 
-        with self._session.operation() as client:
-            deployed = read_project(client, replace(self._select_deployed(name, namespace), is_read_only=True))
+        with self._session.operation() as client, reuse_reads():
+            choice = replace(self._select_deployed(name, namespace), is_read_only=True)
+            deployed = read_project(client, choice, list_tasks)
             return tuple(map(_to_service, list_statuses(client, deployed.namespace, deployed.select(()).values())))
 
     def exec(

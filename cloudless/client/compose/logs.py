@@ -6,7 +6,7 @@ import heapq
 import itertools
 import queue
 import threading
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from contextvars import copy_context
 from typing import NamedTuple
@@ -16,10 +16,11 @@ from cloudless.client.operations.tasks.logs import LineSplitter, LogLine, read_l
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report
 from cloudless.client.transport.cancellation import Canceled, CancelScope, on_cancel, raise_if_canceled
+from cloudless.client.transport.concurrency import CONCURRENT_CALLS_MAX, start_in_thread
 from cloudless.client.transport.rpc_catalog import GET_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import AgentUnreachable, CloudlessError
-from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ReadLogsRequest, ReadLogsResponse
+from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ReadLogsRequest, ReadLogsResponse, Task
 
 QUEUE_SIZE_MAX = 256
 
@@ -43,16 +44,18 @@ _END_OF_HISTORY = _Item(None, -1)
 def read_service_logs(
     client: Client, requests: Mapping[str, ReadLogsRequest], *, with_slots: bool = False
 ) -> Generator[ServiceOutput, None, None]:
-    """Yield the logs of the requested services. Close the generator to stop its threads.
+    """Yield the logs of services in one namespace. Close the generator to stop its threads.
 
-    A log history is merged in time order. Otherwise, the services are read one after another. In follow mode, new
+    A log history is merged in time order. Otherwise, the services are yielded one after another. In follow mode, new
     lines are yielded as they arrive. Errors are reported immediately, but are raised only after all output.
     """
     scope, failures = CancelScope(), []
+    past = _list_past_runs(client, requests.values())
     readers = [
-        _bind_to_scope(_read_lines(client, service, request, with_slots), scope)
+        _bind_to_scope(_read_lines(client, service, request, past.get(request.workload, set()), with_slots), scope)
         for service, request in requests.items()
     ]
+    readers[1:CONCURRENT_CALLS_MAX] = map(_read_ahead, readers[1:CONCURRENT_CALLS_MAX])
     follows = any(request.follow for request in requests.values())
     items = _merge(readers, scope) if follows else itertools.chain(*readers)
     if any(request.history for request in requests.values()):
@@ -80,6 +83,17 @@ def _bind_to_scope(reader: Iterator[_Item], scope: CancelScope) -> Iterator[_Ite
     with scope.activate():
         context = copy_context()
     return iter(lambda: context.run(next, reader), None)
+
+
+def _read_ahead(reader: Iterator[_Item]) -> Iterator[_Item]:
+    """Open the stream of `reader` now, so that its round trip overlaps with those of the other services."""
+    first = start_in_thread(list, itertools.islice(reader, 1))
+
+    def read() -> Iterator[_Item]:
+        yield from first.result()
+        yield from reader
+
+    return read()
 
 
 def _merge(readers: list[Iterator[_Item]], scope: CancelScope) -> Iterator[_Item]:
@@ -110,11 +124,12 @@ def _merge(readers: list[Iterator[_Item]], scope: CancelScope) -> Iterator[_Item
             yield item
 
 
-def _read_lines(client: Client, service: str, request: ReadLogsRequest, with_slots: bool) -> Iterator[_Item]:
+def _read_lines(
+    client: Client, service: str, request: ReadLogsRequest, past: set[str], with_slots: bool
+) -> Iterator[_Item]:
     splitter = LineSplitter()
     slots: dict[str, int | None] = {}
     try:
-        past = _list_past_runs(client, request) if request.tail_lines >= 0 and not request.history else set()
         for chunk in filter(None, read_logs(client, request, f"service {service}: ")):
             # The tasks that the server omits are the oldest ones.
             if chunk.task_id in past or 0 < chunk.tasks_left_out <= len(past):
@@ -136,13 +151,18 @@ def _read_lines(client: Client, service: str, request: ReadLogsRequest, with_slo
         yield _Item(ServiceOutput(service, slots[line.task_id], [line]))
 
 
-def _list_past_runs(client: Client, request: ReadLogsRequest) -> set[str]:
-    """Return the IDs of the terminated tasks that have been replaced by a newer task.
+def _list_past_runs(client: Client, requests: Iterable[ReadLogsRequest]) -> dict[str, set[str]]:
+    """Return the IDs of the terminated tasks that have been replaced by a newer task, by workload.
 
     `--tail` shows only the most recent run of each replica.
     """
-    tasks = list_tasks(client, request.namespace, request.workload)
-    started = [task for task in tasks if task.observed.started_at_ms]
+    tailed = [request for request in requests if request.tail_lines >= 0 and not request.history]
+    tasks = list_tasks(client, tailed[0].namespace) if tailed else []
+    return {request.workload: _select_past_runs(tasks, request.workload) for request in tailed}
+
+
+def _select_past_runs(tasks: Iterable[Task], workload: str) -> set[str]:
+    started = [task for task in tasks if task.desired.workload == workload and task.observed.started_at_ms]
     last = {task.desired.slot: task.desired.id for task in started}
     return {task.desired.id for task in started if task.state in TERMINAL_STATES} - set(last.values())
 

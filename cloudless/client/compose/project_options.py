@@ -109,10 +109,12 @@ class ProjectOptions:
         return {f"CLOUDLESS_PREVIEW{suffix}": value for suffix, value in values.items()}
 
     def resolve_namespace(self, project: Project | None) -> str:
-        from cloudless.core.model.preview import build_preview_namespace
-
         namespace = self.resolve_project_namespace(project)
-        return build_preview_namespace(namespace, self.preview) if self.preview else namespace
+        if not self.preview:
+            return namespace
+        from cloudless.core.model.preview import build_preview_namespace  # Loading the model would slow down `ps`.
+
+        return build_preview_namespace(namespace, self.preview)
 
     def resolve_project_namespace(self, project: Project | None) -> str:
         from cloudless.core.compose.names import to_object_name

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from cloudless.client.compose.deployed_project import DeployedProject, list_tasks, list_workloads, read_deployed_project
 from cloudless.client.compose.identity.project_metadata import list_records
-from cloudless.client.compose.identity.target import verify_target
+from cloudless.client.compose.identity.target import NamespaceRead, verify_target
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
+from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.read_cache import reuse_reads
 from cloudless.client.transport.rpc_catalog import GET_STATUS, GET_WORKLOAD
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import NAME_ANNOTATION
@@ -68,11 +71,16 @@ def has_project(client: Client, namespace: str) -> bool:
         return False
 
 
-def read_project(client: Client, choice: ProjectOptions) -> DeployedProject:
-    """Read the deployed state of a project for an operation that changes nothing. Only the project name is required."""
+def read_project(client: Client, choice: ProjectOptions, *later_reads: NamespaceRead) -> DeployedProject:
+    """Read the deployed state of a project for an operation that changes nothing. Only the project name is required.
+
+    `later_reads` are prefetched, for a caller that is inside `reuse_reads`.
+    """
     project = choice.find_project()
-    verify_target(client, choice, project)
-    return read_deployed_project(client, choice.resolve_namespace(project), project.name if project else choice.name)
+    name = project.name if project else choice.name
+    with reuse_reads():
+        verify_target(client, choice, project, list_workloads, *later_reads)
+        return read_deployed_project(client, choice.resolve_namespace(project), name)
 
 
 def select_workloads(deployed: DeployedProject, services: Sequence[str]) -> list[Workload]:
@@ -84,15 +92,19 @@ def select_workloads(deployed: DeployedProject, services: Sequence[str]) -> list
 
 def list_statuses(client: Client, namespace: str, workloads: Iterable[Workload]) -> list[ServiceStatus]:
     tasks = list_tasks(client, namespace)
-    return [_read_status(client, workload, tasks) for workload in workloads]
+    return map_concurrently(partial(_read_status, client, all_tasks=tasks), workloads)
+
+
+def read_problems(client: Client, namespace: str) -> Sequence[ClusterProblem]:
+    try:
+        return client.call(GET_STATUS, GetStatusRequest(namespace=namespace)).cluster_problems
+    except CloudlessError:  # The tasks are still worth listing.
+        return []
 
 
 def list_problems(client: Client, namespace: str, workloads: Sequence[Workload]) -> list[ClusterProblem]:
     """Return the cluster problems that affect the workloads or their volumes, and their causes."""
-    try:
-        problems = client.call(GET_STATUS, GetStatusRequest(namespace=namespace)).cluster_problems
-    except CloudlessError:  # The tasks are still worth listing.
-        return []
+    problems = read_problems(client, namespace)
     names = {f"{namespace}/{workload.record.name}" for workload in workloads}
     selected = [
         problem

@@ -12,6 +12,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
@@ -154,6 +155,13 @@ class Client:
                 self._preferred = template.addresses.index(preferred) if preferred in template.addresses else 0
             self.addresses, self._credentials = template.addresses, template._credentials
             self._known, self._explain = template._known, template._explain
+
+    def start_connecting(self) -> None:
+        """Connect to the first coordinator in the background. The first call reports a failure."""
+        channel: Any = self._channel(self.addresses[0])
+        # The public `Channel.subscribe` starts a polling thread, which delays `close` by up to 0.2 s.
+        with suppress(AttributeError):
+            channel._channel.check_connectivity_state(True)
 
     def prefer_next_coordinator(self) -> None:
         self._preferred = (self._preferred + 1) % len(self.addresses)

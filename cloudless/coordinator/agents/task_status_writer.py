@@ -22,9 +22,9 @@ from cloudless.coordinator.state.commit_tracing import report_span
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
 from cloudless.core import keys
 from cloudless.core.model import TaskObserved
+from cloudless.core.name_patterns import is_hostname
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state import Task
-from cloudless.core.tasks.hostnames import is_hostname
 from cloudless.errors import CloudlessError, Stale
 from cloudless.observability import tracing
 from cloudless.ports import Clock

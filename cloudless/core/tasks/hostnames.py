@@ -7,7 +7,6 @@ so recording it restarts nothing.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 
 from cloudless.core.model import ExecutorKind, TaskDesired, TaskState
@@ -17,15 +16,8 @@ INITIAL_HOSTNAMES_ANNOTATION = "cloudless.io/initial-hostnames"
 """The host names of the containers that a workload has taken over, separated by commas and in slot order."""
 INFERRED_HOSTNAME_ANNOTATION = "cloudless.io/inferred-hostname"
 """The value of `spec.hostname` if the Compose conversion has chosen it. An existing replica keeps its name instead."""
-VOLUME_HOSTNAMES_MAX = 16
-"""The number of replicas whose names one volume records. Every backup in a repository's record repeats them."""
 
-_HOSTNAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _CONTAINER_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.STOPPING)
-
-
-def is_hostname(text: str) -> bool:
-    return _HOSTNAME.fullmatch(text) is not None
 
 
 def keeps_hostname(task: TaskDesired) -> bool:

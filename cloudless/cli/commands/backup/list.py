@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, connect_early, current
 from cloudless.cli.options.name_completion import VOLUME
 from cloudless.cli.options.volume_names import resolve_if_attended
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 @click.argument("volume", type=VOLUME, required=False)
 def list_(volume: str | None) -> None:
     """List the backups of VOLUME or of all volumes, oldest first. Backups of deleted volumes are included."""
+    connect_early()
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.volume_backup_views import BACKUPS, DATA_LEGEND, warn_about_errors
     from cloudless.client.operations.backups.volumes.backup_rows import list_backup_rows
@@ -42,6 +43,7 @@ def status(volume: str | None) -> None:
     state. A database with an archived log gets all commits up to the end of its last period. With VOLUME, other volumes
     are ignored.
     """
+    connect_early()
     from cloudless.cli.output.formats import show_list, show_plain
     from cloudless.cli.output.recovery_status import RECOVERY, list_notes
     from cloudless.cli.output.serialization import to_plain

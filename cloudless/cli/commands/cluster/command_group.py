@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.global_options import Command, current
+from cloudless.cli.options.global_options import Command, connect_early, current
 from cloudless.cli.options.name_completion import COORDINATOR
 from cloudless.cli.options.unsupported_options import no_names
 
@@ -76,6 +76,7 @@ def status() -> None:
 
     This command works without a quorum. Exits with 3 if the cluster is unavailable, and with 0 if it is ok or degraded.
     """
+    connect_early()
     from cloudless.cli.output.cluster_status import show_status
     from cloudless.client.operations.cluster.status import get_current_status
     from cloudless.core.versions import UPGRADE_ROUTE, describe_unsupported_level, is_unsupported

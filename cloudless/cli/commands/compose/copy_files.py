@@ -46,13 +46,19 @@ def cp(source: str, destination: str, index: int | None, with_one_offs: bool, ar
         require_reachable_replicas,
         select_tasks,
     )
+    from cloudless.client.compose.service_tasks.selection import list_active_tasks
+    from cloudless.client.operations.tasks.queries import list_tasks
+    from cloudless.client.transport.read_cache import reuse_reads
 
     arguments = parse_arguments(source, destination)
     if destination == STREAM and sys.stdout.isatty():
         raise click.UsageError("cannot write a tar archive to a terminal; redirect the output to a file or a pipe")
     with current().client() as client:
-        deployed = open_selected_project(client)
-        for task in select_tasks(client, deployed, arguments, index, with_one_offs=with_one_offs):
+        with reuse_reads():
+            deployed = open_selected_project(client, list_tasks)
+            tasks = select_tasks(client, deployed, arguments, index, with_one_offs=with_one_offs)
+            replicas = list_active_tasks(client, deployed.select([arguments.service]).values())
+        for task in tasks:
             if arguments.is_upload:
                 _upload(client, task.id, arguments, follow_link=follow_link, archive=archive)
                 click.echo(f"copied {source} to {task.id}:{arguments.container_path}", err=True)
@@ -60,7 +66,7 @@ def cp(source: str, destination: str, index: int | None, with_one_offs: bool, ar
                 _download(client, task.id, arguments, follow_link=follow_link)
                 click.echo(f"copied {task.id}:{arguments.container_path} to {destination}", err=True)
         if arguments.is_upload and index is None:
-            require_reachable_replicas(client, deployed, arguments.service)
+            require_reachable_replicas(replicas)
 
 
 def _upload(client: Client, task_id: str, arguments: CopyArguments, *, follow_link: bool, archive: bool) -> None:

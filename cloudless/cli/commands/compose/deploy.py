@@ -249,7 +249,7 @@ def _follow_logs(results: Mapping[str, ApplyResult], *, timestamps: bool, prefix
         for service, result in results.items()
     }
     try:
-        print_service_logs(current().client, requests, marked=prefixed)
+        print_service_logs(current().client(), requests, marked=prefixed)
     except KeyboardInterrupt:
         note = "\nthe services keep running; run `cloudless compose stop` or `down` to stop them"
         click.echo(select_preview(note, get_project_selection().preview), err=True, nl=False)

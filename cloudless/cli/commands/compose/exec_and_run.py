@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -65,7 +66,9 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
     """
     from cloudless.cli.interaction.exec import run_command
     from cloudless.cli.options.volume_backups import parse_at_ms
-    from cloudless.client.operations.tasks.queries import find_running_task
+    from cloudless.client.operations.tasks.queries import find_running_task, list_tasks
+    from cloudless.client.transport.read_cache import reuse_reads
+    from cloudless.core.compose.names import to_object_name
 
     command = _strip_separator(command)
     if not command:
@@ -77,8 +80,10 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
     terminal = not params["no_tty"] and sys.stdin.isatty() and sys.stdout.isatty()
     at_ms, slot = parse_at_ms(params["at"]), index - 1 if index else None
     with current().client() as client:
-        project = open_selected_project(client)
-        record = (project.select_for_copy(service) if at_ms else project.select([service])[service]).record
+        with reuse_reads():
+            project = open_selected_project(client, partial(list_tasks, workload=to_object_name(service)))
+            record = (project.select_for_copy(service) if at_ms else project.select([service])[service]).record
+            task_id = "" if at_ms else find_running_task(client, record.namespace, record.name, slot)
 
         def run_in(task_id: str) -> int:
             stdin, user = params["interactive"], params["user"]
@@ -86,7 +91,7 @@ def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: 
 
         if at_ms:
             ctx.exit(_run_in_copy(client, record.namespace, record.name, at_ms, slot or 0, run_in))
-        ctx.exit(run_in(find_running_task(client, record.namespace, record.name, slot)))
+        ctx.exit(run_in(task_id))
 
 
 def _run_in_copy(client: Client, namespace: str, name: str, at_ms: int, slot: int, run_in: Callable[[str], int]) -> int:

@@ -5,6 +5,7 @@ In Docker Compose, `-n` is the number of lines. In cloudless, `-n` is the namesp
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -82,12 +83,15 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, line_count: str, **log_
     --id searches all projects unless you name a project or a service, so it needs no Compose file.
     """
     from cloudless.cli.compose.logs import print_service_logs
+    from cloudless.client.compose.deployed_project import list_tasks
     from cloudless.client.compose.status import read_project
+    from cloudless.client.transport.read_cache import reuse_reads
 
     filters, times = pop_request_filters(log_params), pop_time_range(log_params)
     if filters is not None and not is_given("tail"):
         log_params["tail"] = None
-    with current().client() as client:
+    with ExitStack() as cleanup:
+        client = cleanup.enter_context(current().client())
         if line_count and not _select_numeric_namespace(client, line_count):
             log_params["tail"] = _to_line_count(line_count)
         if filters is not None:
@@ -95,12 +99,15 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, line_count: str, **log_
 
             query = _select_requests(client, services, filters)
             return print_requests(current(), client, query, times, tail=log_params["tail"], follow=log_params["follow"])
-        deployed = read_project(client, get_project_selection())
-        requests = {
-            service: build_request(times, namespace=deployed.namespace, workload=workload.record.name, **log_params)
-            for service, workload in deployed.select(services).items()
-        }
-    print_service_logs(current().client, requests, marked=not no_log_prefix)
+        with reuse_reads():
+            later_reads = [] if log_params["tail"] == _ALL_LINES else [list_tasks]
+            deployed = read_project(client, get_project_selection(), *later_reads)
+            requests = {
+                service: build_request(times, namespace=deployed.namespace, workload=workload.record.name, **log_params)
+                for service, workload in deployed.select(services).items()
+            }
+            cleanup.pop_all()
+            print_service_logs(client, requests, marked=not no_log_prefix)
 
 
 def _select_requests(client: Client, services: tuple[str, ...], filters: dict[str, Any]) -> ListRequestsRequest:

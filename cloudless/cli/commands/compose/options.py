@@ -14,7 +14,7 @@ from cloudless.cli.compose.target_line import confirm_drill, print_target
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.compose_project import build_project_options, get_selection
 from cloudless.cli.options.durations import Duration
-from cloudless.cli.options.global_options import Command
+from cloudless.cli.options.global_options import Command, connect_early
 from cloudless.cli.options.help import ExpertOption
 from cloudless.cli.options.waiting import wait_timeout_option
 from cloudless.client.compose.project_options import ProjectOptions
@@ -23,6 +23,7 @@ from cloudless.errors import Denied
 
 if TYPE_CHECKING:
     from cloudless.client.compose.deployed_project import DeployedProject
+    from cloudless.client.compose.identity.target import NamespaceRead
     from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout
     from cloudless.client.transport.sync_client import Client
 
@@ -31,6 +32,8 @@ _STOP_TIMEOUT_MAX_S = 3600
 _ANNOUNCED_COMMANDS = frozenset("build cp down kill plan pull restart rm rollback run start stop up".split())
 """The commands that start by naming their cluster, project and files."""
 _READ_ONLY_COMMANDS = frozenset("config convert history images logs plan port ps stats top".split())
+_LOCAL_COMMANDS = frozenset({"build", "config", "convert"})
+"""The commands that can work without a cluster."""
 
 
 class ComposeCommand(Command):
@@ -60,6 +63,8 @@ class ProjectCommand(ComposeCommand):
             selection.announce = print_target
         selection.confirm_drill = confirm_drill
         selection.is_read_only = self.name in _READ_ONLY_COMMANDS or bool(ctx.params.get("dry_run"))
+        if self.name not in _LOCAL_COMMANDS:
+            connect_early()
         try:
             if not selection.preview:
                 return super().invoke(ctx)
@@ -83,7 +88,7 @@ def get_project_selection() -> ProjectOptions:
     return get_selection(click.get_current_context())
 
 
-def open_selected_project(client: Client) -> DeployedProject:
+def open_selected_project(client: Client, *later_reads: NamespaceRead) -> DeployedProject:
     """Read the deployed state of the selected Compose project, and verify that the command is allowed to modify the
     project.
 
@@ -91,7 +96,8 @@ def open_selected_project(client: Client) -> DeployedProject:
     """
     from cloudless.client.compose.identity.project_name_conflicts import open_project
 
-    return open_project(client, get_project_selection(), get_project_selection().find_project())[0]
+    choice = get_project_selection()
+    return open_project(client, choice, choice.find_project(), *later_reads)[0]
 
 
 def same_project_option(command: Callable[..., Any]) -> Callable[..., Any]:

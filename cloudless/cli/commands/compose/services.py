@@ -43,12 +43,21 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
     from cloudless.cli.compose.preview_hints import select_preview
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.problem_views import format_problems
-    from cloudless.client.compose.status import list_problems, list_statuses, read_project, select_workloads
+    from cloudless.client.compose.deployed_project import list_tasks
+    from cloudless.client.compose.status import (
+        list_problems,
+        list_statuses,
+        read_problems,
+        read_project,
+        select_workloads,
+    )
     from cloudless.client.operations.tasks.queries import TERMINAL_STATES
+    from cloudless.client.transport.read_cache import reuse_reads
 
     options = current()
-    with options.client() as client:
-        deployed = read_project(client, get_project_selection())
+    later_reads = [list_tasks] if quiet or only_names else [list_tasks, read_problems]
+    with options.client() as client, reuse_reads():
+        deployed = read_project(client, get_project_selection(), *later_reads)
         workloads = select_workloads(deployed, services)
         problems = [] if quiet or only_names else list_problems(client, deployed.namespace, workloads)
         all_rows = list(list_rows(list_statuses(client, deployed.namespace, workloads), problems))

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from cloudless.client.compose.deployed_project import DeployedProject, list_volumes, read_deployed_project
-from cloudless.client.compose.identity.git_checkout import shares_history
+from cloudless.client.compose.deployed_project import (
+    DeployedProject,
+    list_volumes,
+    list_workloads,
+    read_deployed_project,
+)
 from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.identity.source_location import detect_origin
-from cloudless.client.compose.identity.target import verify_target
+from cloudless.client.compose.identity.target import NamespaceRead, verify_target
 from cloudless.client.compose.project_options import ProjectOptions
-from cloudless.client.compose.releases.history import list_releases, read_source
+from cloudless.client.transport.read_cache import reuse_reads
 from cloudless.client.transport.rpc_catalog import WHO_AM_I
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import strip_slot
@@ -26,17 +30,23 @@ from cloudless.rpc.v1.identity_pb2 import WhoAmIRequest
 
 
 def open_project(
-    client: Client, choice: ProjectOptions, project: Project | None
+    client: Client, choice: ProjectOptions, project: Project | None, *later_reads: NamespaceRead
 ) -> tuple[DeployedProject, ProjectRecord]:
     """Read a deployed Compose project and its metadata record, and verify that the command is allowed to modify the
     project.
 
     Raises Conflict if the namespace contains a different project, or the project belongs to another cluster.
+    `later_reads` are prefetched, for a caller that is inside `reuse_reads`.
     """
-    verify_target(client, choice, project)
-    namespace = choice.resolve_namespace(project)
-    deployed = read_deployed_project(client, namespace, project.name if project else choice.name)
-    return deployed, verify_record(client, choice, project, deployed, read_record(client, namespace))
+    with reuse_reads():
+        verify_target(client, choice, project, list_workloads, read_record, _read_caller, *later_reads)
+        namespace = choice.resolve_namespace(project)
+        deployed = read_deployed_project(client, namespace, project.name if project else choice.name)
+        return deployed, verify_record(client, choice, project, deployed, read_record(client, namespace))
+
+
+def _read_caller(client: Client, namespace: str) -> None:
+    client.call(WHO_AM_I, WhoAmIRequest())
 
 
 def verify_record(
@@ -90,6 +100,10 @@ def _is_fresh_checkout(
     client: Client, choice: ProjectOptions, project: Project, origin: Origin, record: ProjectRecord
 ) -> bool:
     """Recognize a checkout without a remote by its Git history, or by a CI credential that is bound to the project."""
+    # These modules load the model, which would slow down `exec` and `cp`.
+    from cloudless.client.compose.identity.git_checkout import shares_history
+    from cloudless.client.compose.releases.history import list_releases, read_source
+
     namespace = choice.resolve_namespace(project)
     caller = client.call(WHO_AM_I, WhoAmIRequest())
     if caller.credential_expires_at_ms and namespace in caller.namespaces:

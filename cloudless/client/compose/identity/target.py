@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
 from cloudless.client.compose.project_options import ProjectOptions
 from cloudless.client.operations.cluster.binding_id import read_binding_id
 from cloudless.client.progress import warn
+from cloudless.client.transport.read_cache import prefetch
 from cloudless.client.transport.rpc_catalog import GET_STATUS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.names import to_object_name
@@ -17,15 +21,26 @@ from cloudless.core.compose.safeguards.cluster_binding import (
 from cloudless.errors import Conflict
 from cloudless.rpc.v1.cluster_pb2 import GetStatusRequest
 
+NamespaceRead = Callable[[Client, str], object]
+"""A function that reads from the namespace of a project."""
 
-def verify_target(client: Client, choice: ProjectOptions, project: Project | None) -> None:
-    """Raise Conflict if the project belongs to another cluster. Only the first call for `choice` has an effect."""
+
+def verify_target(client: Client, choice: ProjectOptions, project: Project | None, *later_reads: NamespaceRead) -> None:
+    """Raise Conflict if the project belongs to another cluster. Only the first call for `choice` checks that.
+
+    `later_reads` are prefetched in the same round trip.
+    """
+    reads = [partial(read, client, choice.resolve_namespace(project)) for read in later_reads]
     if choice.is_verified:
-        return
+        return prefetch(*reads)
     local = project or choice.find_outline()
     bindings = local.inputs.bindings if local else ()
-    if bindings or choice.announce:
-        binding_id = read_binding_id(client.call(GET_STATUS, GetStatusRequest()))
+    if not (bindings or choice.announce):
+        prefetch(*reads)
+    else:
+        read_status = partial(client.call, GET_STATUS, GetStatusRequest())
+        prefetch(read_status, *reads)
+        binding_id = read_binding_id(read_status())
         if choice.announce:
             choice.announce(binding_id, _describe_project(choice, project))
         require_bound_cluster_or_drill(bindings, binding_id)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from cloudless.client.compose.deployed_project import DeployedProject
@@ -58,10 +59,9 @@ def select_tasks(
     return tasks if arguments.is_upload else tasks[:1]
 
 
-def require_reachable_replicas(client: Client, deployed: DeployedProject, service: str) -> None:
+def require_reachable_replicas(replicas: Iterable[ServiceTask]) -> None:
     """Raise AgentUnreachable if an upload to all replicas has skipped a task that may be running."""
-    tasks = list_active_tasks(client, deployed.select([service]).values())
-    if unreachable := [entry.id for entry in tasks if entry.task.state == "UNKNOWN"]:
+    if unreachable := [entry.id for entry in replicas if entry.task.state == "UNKNOWN"]:
         raise AgentUnreachable(
             f"the files were not copied to task {', '.join(unreachable)} because its node or Docker is unavailable",
             hint="run `cloudless status` to see why the node is unavailable, or select a replica with --index",

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cloudless.client.compose.deployed_project import list_tasks
-from cloudless.client.operations.tasks.queries import TERMINAL_STATES
+from cloudless.client.operations.tasks.queries import TERMINAL_STATES, list_tasks
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.project_workloads import AnyWorkload, get_service_name

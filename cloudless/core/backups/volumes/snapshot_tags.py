@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cloudless.core.tasks.hostnames import VOLUME_HOSTNAMES_MAX, is_hostname
+from cloudless.core.name_patterns import VOLUME_HOSTNAMES_MAX, is_hostname
 from cloudless.errors import BackupVerificationFailed
 
 DUMP_METHOD = "dump"

@@ -20,14 +20,13 @@ from dataclasses import replace
 from cloudless.core import keys
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.core.model import TaskDesired, WorkloadRecord
+from cloudless.core.name_patterns import VOLUME_HOSTNAMES_MAX, is_hostname
 from cloudless.core.orchestration.task_inventory import tasks_of
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Task, View
 from cloudless.core.tasks.hostnames import (
     INFERRED_HOSTNAME_ANNOTATION,
     INITIAL_HOSTNAMES_ANNOTATION,
-    VOLUME_HOSTNAMES_MAX,
-    is_hostname,
     keeps_hostname,
 )
 from cloudless.core.tasks.network_drives import is_single_writer

@@ -14,7 +14,7 @@ def test_the_last_lines_come_from_the_last_attempt_of_each_replica(coordinator, 
     slots = {"old": 0, "other": 1, "new": 0}
     tasks = [
         workload_pb2.Task(
-            desired={"id": name, "slot": slot, "created_at_ms": at_ms},
+            desired={"id": name, "workload": "job", "slot": slot, "created_at_ms": at_ms},
             observed={"started_at_ms": at_ms},
             state="COMPLETED",
         )

@@ -8,7 +8,7 @@ from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.migration.local_docker.docker_project import Container
 from cloudless.client.compose.migration.takeover.decision import find_decision
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.tasks.hostnames import is_hostname
+from cloudless.core.name_patterns import is_hostname
 
 
 def collect_hostnames(containers: Iterable[Container]) -> dict[str, str]:

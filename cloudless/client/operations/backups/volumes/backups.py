@@ -13,12 +13,10 @@ from cloudless.client.operations.volumes.volume_lookup import list_volumes
 from cloudless.client.progress import report_step, warn
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.backups.volumes.default_backups import lacks_space
-from cloudless.core.model import BackupRepository
 from cloudless.errors import BackupError, BackupVerificationFailed, Conflict
-from cloudless.rpc import codec
 from cloudless.rpc.v1 import volume_backup_pb2 as pb
 from cloudless.rpc.v1.common_pb2 import ReadOptions, WriteOptions
+from cloudless.rpc.v1.objects_pb2 import BackupRepository
 
 KEY_PENDING_WARNING = "the recovery key has not been saved yet; an admin must run `cloudless backup key`"
 
@@ -125,7 +123,7 @@ def poll_run(
         if not matches:
             raise Conflict(f"the {noun} of volume {volume} did not finish, because its repository was deleted")
         operation = matches[0].repository.verification if verify else matches[0].repository.backup
-        is_due = scheduled and _is_still_due(codec.from_message(matches[0].repository, BackupRepository))
+        is_due = scheduled and _is_still_due(matches[0].repository)
         if is_due or operation.completed < run.request_number:
             if operation.error and operation.error not in reported_errors:
                 reported_errors.add(operation.error)
@@ -151,8 +149,13 @@ def poll_run(
     return row
 
 
-def _is_still_due(repository: BackupRepository) -> bool:
+def _is_still_due(message: BackupRepository) -> bool:
     """The first backup that does not fit on a node is repeated as soon as older backups have made room."""
+    from cloudless.core import model  # Loading the model would slow down `backup list`.
+    from cloudless.core.backups.volumes.default_backups import lacks_space
+    from cloudless.rpc import codec
+
+    repository = codec.from_message(message, model.BackupRepository)
     backup = repository.backup
     is_repeated = lacks_space(repository) and backup.failures == 1 and bool(repository.storage_agent_id)
     return is_repeated or not backup.finished_at_ms
