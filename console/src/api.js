@@ -1,8 +1,15 @@
-// JSON client for the HTTP API of the server that served this page. Error responses are thrown as `ApiError`. This
-// module also manages the access token and generates idempotency keys.
+// JSON client for the HTTP API of the server that served this page. Error responses are thrown as `ApiError`, and a
+// missing response as `NoResponseError`. This module also manages the access token and generates idempotency keys.
 
 const TOKEN = "cloudless-token";
 export const PAGE = 2000;
+// The coordinator's timeout for a request without a Request-Timeout header.
+const DEFAULT_TIMEOUT_S = 10;
+// How much longer the page waits. The feed detects a failed coordinator earlier, so this only limits a slow one.
+const RESPONSE_MARGIN_S = 50;
+const GATEWAY_STATUSES = new Set([502, 503, 504]);
+const TIMED_OUT = "no coordinator responded in time";
+let failover = new AbortController();
 
 export class ApiError extends Error {
   constructor(problem, status) {
@@ -13,6 +20,37 @@ export class ApiError extends Error {
     this.hint = problem.hint || "";
     this.problems = problem.problems || [];
     this.retryable = Boolean(problem.retryable);
+  }
+}
+
+// A request has received no response. `isRead` is set if the request cannot have changed anything.
+export class NoResponseError extends Error {
+  isRead = false;
+}
+
+// Return the error to throw for a failed transfer, instead of the browser's own error.
+export function toTransferError(error, signal) {
+  if (error.name === "TimeoutError") return new NoResponseError(TIMED_OUT);
+  if (signal?.aborted || !(error instanceof TypeError)) return error;
+  return new NoResponseError(proxied()
+    ? "cloudless console is not responding; check that it is still running"
+    : "the connection was lost");
+}
+
+// Restart the pending `withFailover` calls, because they may be waiting for a coordinator that has failed.
+export function failOver() {
+  failover.abort();
+  failover = new AbortController();
+}
+
+// Return `run(signal)`. It is restarted at most once, so that it finishes even if all coordinators are slow.
+export async function withFailover(signal, run) {
+  const restart = failover.signal;
+  try {
+    return await run(AbortSignal.any([signal, restart]));
+  } catch (error) {
+    if (signal.aborted || !restart.aborted) throw error;
+    return run(signal);
   }
 }
 
@@ -51,31 +89,43 @@ export function query(values) {
   return text ? `?${text}` : "";
 }
 
-// Send a request and return the response. The caller must read the body. Throws `ApiError` for an error status and
-// `TypeError` if the server is unreachable.
+// Send a request and return the response. The caller must read the body.
 export async function open(verb, path, { headers = {}, body, signal } = {}) {
   const sent = headersOf(headers);
   if (body !== undefined) sent["Content-Type"] = "application/json";
   const response = await fetch(path, {
     method: verb, headers: sent, body: body === undefined ? undefined : JSON.stringify(body), signal,
     cache: "no-store", credentials: "same-origin", redirect: "error",
-  });
+  }).catch((error) => { throw toTransferError(error, signal); });
   if (response.ok) return response;
   if (response.headers.has("Cloudless-Sign-In")) dispatchEvent(new Event("sign-in-required"));
-  let problem = {};
-  try {
-    problem = await response.json();
-  } catch {
-    problem = { detail: `${path.split("?")[0]} returned HTTP status ${response.status}` };
-  }
-  throw new ApiError(problem, response.status);
+  const problem = await response.json().catch(() => null);
+  if (problem) throw new ApiError(problem, response.status);
+  if (GATEWAY_STATUSES.has(response.status)) throw new NoResponseError("the proxy cannot reach a coordinator");
+  throw new ApiError({ detail: `${path.split("?")[0]} returned HTTP status ${response.status}` }, response.status);
 }
 
-export async function call(verb, path, options = {}) {
-  const limit = AbortSignal.timeout(options.timeoutMs ?? 12000);
-  const signal = options.signal ? AbortSignal.any([limit, options.signal]) : limit;
-  const response = await open(verb, path, { ...options, signal });
-  return response.json();
+// Send a request and return its JSON response. `timeoutS` is the time that the coordinator may spend on it. Set
+// `isRead` for a POST request that changes nothing and is not a dry run.
+export async function call(verb, path, { headers, body, signal, timeoutS, isRead = false } = {}) {
+  isRead ||= verb === "GET" || body?.dryRun === true;
+  const sent = { ...headers };
+  if (timeoutS) sent["Request-Timeout"] = timeoutS;
+  if (isRead && verb !== "GET") sent["Cloudless-Read-Only"] = "true";
+  const timeout = AbortSignal.timeout(((timeoutS ?? DEFAULT_TIMEOUT_S) + RESPONSE_MARGIN_S) * 1000);
+  const limit = signal ? AbortSignal.any([timeout, signal]) : timeout;
+  const send = async (attempt) => {
+    const response = await open(verb, path, { headers: sent, body, signal: attempt });
+    return response.json().catch((error) => { throw toTransferError(error, attempt); });
+  };
+  try {
+    return await (isRead || sent["Idempotency-Key"] ? withFailover(limit, send) : send(limit));
+  } catch (error) {
+    // A coordinator reports its own timeout as an uncertain write, even for a read.
+    const failure = isRead && error.code === "commit-uncertain" ? new NoResponseError(TIMED_OUT) : error;
+    if (failure instanceof NoResponseError) failure.isRead = isRead;
+    throw failure;
+  }
 }
 
 export function get(path, values = {}, options = {}) {

@@ -5,9 +5,9 @@ const NAME = "cloudless-boot";
 const TRIES_MAX = 6;
 const PAUSE_MS = 700;
 const ARRIVE_MAX_MS = 10_000;
+const tries = Number(sessionStorage.getItem(NAME) ?? 0) + 1;
 
 function again(reason) {
-  const tries = Number(sessionStorage.getItem(NAME) ?? 0) + 1;
   sessionStorage.setItem(NAME, String(tries));
   const text = document.getElementById("link-text");
   if (tries <= TRIES_MAX) {
@@ -19,7 +19,8 @@ function again(reason) {
   }
 }
 
-const waiting = setTimeout(() => again("the request timed out"), ARRIVE_MAX_MS);
+// Each attempt waits longer, so that the page also loads from a slow server.
+const waiting = setTimeout(() => again("the request timed out"), ARRIVE_MAX_MS * tries);
 try {
   await import("./main.js");
   sessionStorage.removeItem(NAME);

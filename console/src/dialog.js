@@ -1,7 +1,7 @@
 // Confirmation and information dialogs. The browser's native modal dialog traps the focus and restores it on close. If
 // the previously focused element was removed or disabled in the meantime, the main content receives the focus.
 
-import { ApiError } from "./api.js";
+import { ApiError, NoResponseError } from "./api.js";
 import { fill, h, say } from "./dom.js";
 import { button } from "./ui/components.js";
 import { field, readFields } from "./ui/fields.js";
@@ -139,6 +139,7 @@ export function showInfo(title, ...content) {
 }
 
 export function describe(error) {
+  if (error instanceof NoResponseError && error.isRead) return `The data could not be loaded: ${error.message}.`;
   if (!(error instanceof ApiError)) {
     return "No coordinator responded in time. The change may still have been applied, so check the current state before you retry.";
   }

@@ -1,6 +1,8 @@
 // Parse server-sent events from a fetch response. `EventSource` is not used because it hides the HTTP status and cannot
 // send custom headers.
 
+import { toTransferError } from "./api.js";
+
 // Yield each event as {id, type, data}, with `data` parsed as JSON. `alive` is called whenever data arrives, including
 // comment lines.
 export async function* events(response, alive = () => {}) {
@@ -9,7 +11,7 @@ export async function* events(response, alive = () => {}) {
   let rest = "";
   try {
     for (;;) {
-      const { value, done } = await reader.read();
+      const { value, done } = await reader.read().catch((error) => { throw toTransferError(error); });
       if (done) return;
       alive();
       rest += decoder.decode(value, { stream: true });

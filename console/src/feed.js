@@ -6,9 +6,10 @@
 //                  └──► paused (while the page is hidden)
 //
 // The watch requests a heartbeat every 0.5 seconds. A coordinator that sends nothing for 1.5 seconds is considered
-// unreachable, even if the connection is still open.
+// unreachable, even if the connection is still open. That limit doubles whenever it expires, so that the page also
+// connects to a slow coordinator, and it shrinks again while messages arrive.
 
-import { ApiError, get, open, proxied, query } from "./api.js";
+import { ApiError, failOver, get, NoResponseError, open, query } from "./api.js";
 import { events } from "./events.js";
 import { KINDS, addEvents, fold, slim } from "./fold.js";
 import { isInBackground, onBackgroundChange } from "./ui/background.js";
@@ -17,6 +18,8 @@ export const SIGN_OF_LIFE_S = 0.5;
 export const SILENT_MS = 1500;
 const POLL_MS = 2000;
 const POLL_MAX_MS = 4000;
+const PATIENCE_MAX = 16;
+const PATIENCE_DECAY = 0.98;
 const BACKOFF_MS = [20, 150, 300, 600, 1000];
 const RESYNC_STATUSES = new Set([410, 413]);
 const RESUMES_MAX = 4;
@@ -29,6 +32,7 @@ export class Feed {
     this._scope = scope;
     this._revision = 0;
     this._fails = 0;
+    this._patience = 1; // The factor for the timeouts.
     this._abort = new AbortController();
     this._shown = Promise.resolve();
   }
@@ -68,7 +72,15 @@ export class Feed {
     }
     if (this._store.link.phase === "paused") return;
     if (error instanceof ApiError && DENIED.has(error.status)) this._say("denied", error.message, error);
-    else this._say("lost", error instanceof ApiError ? error.message : why(error, this._abort.signal));
+    else this._say("lost", why(error, this._abort.signal));
+  }
+
+  // Return a timer that aborts the current request.
+  _startTimeout(timeoutMs) {
+    return setTimeout(() => {
+      this._patience = Math.min(this._patience * 2, PATIENCE_MAX);
+      this._abort.abort("silent");
+    }, timeoutMs * this._patience);
   }
 
   _say(phase, reason = "", error = null) {
@@ -83,15 +95,30 @@ export class Feed {
     this._store.rolloutRevisions.clear(); // A restored cluster can have lower revisions.
     refresh.status();
     refresh.members();
-    this._abort = new AbortController();
-    const signal = this._abort.signal;
-    // The watch starts at the revision of the first response. It may repeat changes that later pages already include,
-    // which is harmless.
-    const header = await refresh.list("nodes", signal);
-    await refresh.list("workloads", signal);
+    const controller = new AbortController();
+    this._abort = controller;
+    const { signal } = controller;
+    const lists = [refresh.list("nodes", signal), refresh.list("workloads", signal), this._listTasks(signal)];
+    const [recent, ...headers] = await Promise.all([
+      get("/v1/events", { limit: 1000, consistency: "CONSISTENCY_STALE" }, { signal }), ...lists,
+    ]).finally(() => controller.abort());
+    this._store.dropRollouts((id) => !this._store.workloads.has(id));
+    addEvents(this._store, recent.events ?? []);
+    this._store.set("listed", true);
+    this._hear(headers[0]);
+    // The watch starts at the oldest revision. It may repeat changes that other responses already include, which is
+    // harmless.
+    const revisions = [recent.header, ...headers].map((header) => Number(header?.revision)).filter(Boolean);
+    this._revision = revisions.length ? Math.min(...revisions) : 0;
+  }
+
+  // Return the header of the first page.
+  async _listTasks(signal) {
     const gone = new Set(this._store.tasks.keys());
+    let header;
     for (const values of this._scope.queries("tasks")) {
       for await (const page of this._scope.pages("/v1/tasks", "tasks", { all: true, ...values }, signal)) {
+        header ??= page.header;
         // Process one page at a time, because storing 20,000 tasks in a single step would noticeably freeze the UI.
         for (const task of page.items) {
           gone.delete(task.desired.id);
@@ -100,12 +127,7 @@ export class Feed {
       }
     }
     gone.forEach((id) => this._store.dropTask(id));
-    this._store.dropRollouts((id) => !this._store.workloads.has(id));
-    const response = await get("/v1/events", { limit: 1000, consistency: "CONSISTENCY_STALE" }, { signal });
-    addEvents(this._store, response.events ?? []);
-    this._store.set("listed", true);
-    this._hear(header);
-    this._revision = Number(header.revision);
+    return header;
   }
 
   async _watch() {
@@ -114,7 +136,7 @@ export class Feed {
     let timer = 0;
     const alive = () => {
       clearTimeout(timer);
-      timer = setTimeout(() => asked.abort("silent"), SILENT_MS);
+      timer = this._startTimeout(SILENT_MS);
     };
     const path = "/v1/watch" + query({ signOfLifeS: SIGN_OF_LIFE_S }) + KINDS.map((kind) => `&kinds=${kind}`).join("");
     try {
@@ -144,6 +166,8 @@ export class Feed {
     // Reload if a different cluster now responds at this address. No data from the previous cluster may remain, and
     // especially no action buttons for its objects.
     if (before.cluster && header.clusterId && before.cluster !== header.clusterId) location.reload();
+    if (before.coordinator && before.coordinator !== header.coordinatorId) failOver();
+    this._patience = Math.max(1, this._patience * PATIENCE_DECAY);
     const led = before.leader !== header.leaderId || before.term !== header.term;
     const first = before.phase !== "live";
     const now = Date.now();
@@ -162,7 +186,7 @@ export class Feed {
     for (;;) {
       await sleep(POLL_MS);
       await this._shown;
-      const timer = setTimeout(() => this._abort.abort("silent"), POLL_MAX_MS);
+      const timer = this._startTimeout(POLL_MAX_MS);
       try {
         await this._list();
       } finally {
@@ -182,8 +206,7 @@ export class Feed {
 
 function why(error, signal) {
   if (signal.aborted && signal.reason === "silent") return "the coordinator stopped responding";
-  if (error.name === "TimeoutError") return "the request timed out";
-  return proxied() ? "cloudless console is not responding; check that it is still running" : "the connection was lost";
+  return error instanceof ApiError || error instanceof NoResponseError ? error.message : "the connection was lost";
 }
 
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));

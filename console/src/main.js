@@ -8,7 +8,7 @@ import { showInfo } from "./dialog.js";
 import { add, fill, h, say } from "./dom.js";
 import { Feed } from "./feed.js";
 import { clock, duration } from "./format.js";
-import { followPreviews } from "./previews/source.js";
+import { followPreviews, prefetchPreviews } from "./previews/source.js";
 // Load the home page together with the shell, so that it does not wait for the permissions.
 import "./projects/home.js";
 import { Refresh } from "./refresh.js";
@@ -119,7 +119,9 @@ function showRefusal(error) {
 async function waitForAccess() {
   for (;;) {
     try {
+      const previews = prefetchPreviews();
       await access.load();
+      await followPreviews(context, previews);
       return true;
     } catch (error) {
       if (isLeaving()) return false;
@@ -145,7 +147,6 @@ waitForAccess().then(async (granted) => {
   showWho();
   if (access.identity.sessionId) followSession(access.identity);
   refresh.status();
-  await followPreviews(context);
   // Listing all workloads and tasks would delay the data of the first page.
   await Promise.race([router.show(), new Promise((resolve) => setTimeout(resolve, FEED_DELAY_MAX_MS))]);
   feed.run();

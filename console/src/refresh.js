@@ -2,7 +2,7 @@
 // change may have affected. Refreshes are level-triggered and bounded. Only one refresh of each kind runs at a time,
 // and a large batch of changes is coalesced into a single list request.
 
-import { get } from "./api.js";
+import { failOver, get } from "./api.js";
 
 const PAUSE_MS = 120;
 const SINGLE_MAX = 8;
@@ -11,7 +11,8 @@ const SINGLE_MAX = 8;
 const REST = 4;
 const STATUS_MS = 800;
 const MEMBERS_MS = 5000;
-const STATUS_MAX_MS = 1500;
+// The published console's proxy needs four seconds to detect a frozen coordinator.
+const STATUS_OVERDUE_MS = 5000;
 
 export class Refresh {
   constructor(store, scope) {
@@ -48,8 +49,9 @@ export class Refresh {
   async status() {
     await this._once("status", async () => {
       const asked = Date.now();
-      const status = await get("/v1/cluster/status", {}, { timeoutMs: STATUS_MAX_MS }).catch((error) => {
-        this._store.set("statusFailures", this._store.statusFailures + 1);
+      const timer = setInterval(() => this._onStatusOverdue(), STATUS_OVERDUE_MS);
+      const status = await get("/v1/cluster/status").finally(() => clearInterval(timer)).catch((error) => {
+        this._countStatusFailure();
         throw error;
       });
       this._store.statusFailures = 0;
@@ -58,9 +60,17 @@ export class Refresh {
     });
   }
 
+  // If the watch works in the meantime, the pending requests may have gone to another coordinator, which is frozen.
+  _onStatusOverdue() {
+    this._countStatusFailure();
+    if (this.live) failOver();
+  }
+
+  _countStatusFailure() { this._store.set("statusFailures", this._store.statusFailures + 1); }
+
   async members() {
     await this._once("members", async () => {
-      const answer = await get("/v1/members", {}, { timeoutMs: 4000 });
+      const answer = await get("/v1/members");
       this._store.set("joiners", answer.joiners ?? []);
       this._store.set("members", answer.members ?? []);
     });

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -78,12 +78,17 @@ def chromium() -> Iterator[Any]:
 
 
 @contextmanager
-def console(cluster: LocalCluster, *http: str, **settings: str | Path) -> Iterator[str]:
-    """Run `cloudless console`, which asks the coordinators named `http` in this order; yields the address it prints."""
+def console(
+    cluster: LocalCluster, *http: str, http_addresses: Sequence[str] = (), **settings: str | Path
+) -> Iterator[str]:
+    """Run `cloudless console`, and yield the address that it prints. It uses the coordinators named `http` in this
+    order, or else `http_addresses`.
+    """
     given = {**cluster.trust.cli_settings(), "COORDINATORS": ",".join(cluster.api_addresses()), **settings}
     environment = {k: v for k, v in os.environ.items() if k in _KEPT_VARIABLES}
     environment |= {f"CLOUDLESS_{name}": str(value) for name, value in given.items()}
-    addresses = [word for name in http for word in ("--http", cluster.processes[name].address("http"))]
+    http_addresses = [cluster.processes[name].address("http") for name in http] or http_addresses
+    addresses = [word for address in http_addresses for word in ("--http", address)]
     reading, writing = os.pipe()
     with open(reading) as said:
         with open(writing, "wb") as output:

@@ -290,3 +290,58 @@ def test_a_part_of_the_page_that_does_not_arrive_is_asked_for_again(browser: Any
         page.wait_for_selector("#link[data-phase=live]", state="attached", timeout=SHOWN_MS)
         assert len(dropped) == 2
         page.context.close()
+
+
+DESCRIBE_FAILURE = """async options => {
+  const {call} = await import('/console/api.js');
+  const {describe} = await import('/console/dialog.js');
+  const timeout = new DOMException('signal timed out', 'TimeoutError');
+  if (options.expire) AbortSignal.timeout = () => AbortSignal.abort(timeout);
+  return call('POST', '/v1/change', options).catch(error => [error.message, describe(error)]);
+}"""
+UNCERTAIN = {"detail": "the request timed out", "code": "commit-uncertain", "hint": "retry with the same key"}
+
+
+@pytest.mark.parametrize(
+    ("answer", "reason"),
+    [
+        (None, "no coordinator responded in time"),
+        (lambda route: route.abort(), "the connection was lost"),
+        (lambda route: route.fulfill(status=502, body="Bad Gateway"), "the proxy cannot reach a coordinator"),
+        (lambda route: route.fulfill(status=504, json=UNCERTAIN), "no coordinator responded in time"),
+    ],
+    ids=["page timeout", "reset", "proxy", "coordinator timeout"],
+)
+def test_only_a_write_without_a_response_may_have_been_applied(browser: Any, answer: Any, reason: str) -> None:
+    with crowd(tasks_count=1) as (_, address):
+        page = open_page(browser, address)
+        if answer:
+            page.route("**/v1/change", answer)
+        for options in ({"body": {"dryRun": True}}, {"body": {}, "isRead": True}):
+            described = page.evaluate(DESCRIBE_FAILURE, {**options, "expire": not answer})
+            assert described == [reason, f"The data could not be loaded: {reason}."]
+        _, text = page.evaluate(DESCRIBE_FAILURE, {"body": {}, "expire": not answer})
+        assert "may still have been applied" in text or UNCERTAIN["hint"] in text
+        page.context.close()
+
+
+def test_a_read_is_sent_again_when_another_coordinator_responds_but_a_plain_write_is_not(
+    browser: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start = """async () => {
+      const {call} = await import('/console/api.js');
+      window.results = Promise.all([{dryRun: true}, {}].map(body => call('POST', '/v1/change', {body})));
+    }"""
+    with crowd(tasks_count=1) as (fake, address):
+        page, held = open_page(browser, address), []
+        page.route("**/v1/change", lambda route: held.append(route))
+        page.evaluate(start)
+        wait_for_requests(page, held, 2)
+        header = fake._header()
+        monkeypatch.setattr(fake, "_header", lambda: {**header, "coordinatorId": "c2"})
+        wait_for_requests(page, held, 3)
+        write = next(route for route in held if route.request.post_data_json == {})
+        write.fulfill(json={"by": "c1"})
+        held[2].fulfill(json={"by": "c2"})
+        assert page.evaluate("window.results") == [{"by": "c2"}, {"by": "c1"}]
+        page.context.close()

@@ -17,7 +17,8 @@ from cloudless.adapters.http.aiohttp_loader import aiohttp
 from cloudless.adapters.http.messages import HttpResponse, StreamingResponse
 from cloudless.adapters.http.websocket import HEARTBEAT_S, TextSocket
 
-CONNECT_MAX_S = 1.0
+CONNECT_MAX_S = 8.0
+"""The timeout for a new connection. It includes the TLS handshake, which an overloaded server delays."""
 RESPONSE_BYTES_MAX = 64 << 20
 EVENT_STREAM = "text/event-stream"
 FORWARDED_HEADERS = ("ETag", "Retry-After", "Cache-Control", "Allow")

@@ -1,9 +1,12 @@
 """Forward the console's API requests to a coordinator. The proxy adds the user's credentials and fails over between
 coordinators.
 
-A request that may have taken effect is retried only if it is a read or has an Idempotency-Key. In both directions, only
-the headers that are relevant to the API are forwarded. The token and cookies never reach a coordinator. The Origin
-header is also dropped, because `access_control` has already checked it.
+Reads and requests with an Idempotency-Key are repeatable. Such a request moves to the new coordinator as soon as the
+pool switches, but only once, so that it finishes even if all coordinators are slow. Every other request waits until its
+coordinator is abandoned, and is never sent twice.
+
+In both directions, only the headers that are relevant to the API are forwarded. The token and cookies never reach a
+coordinator. The Origin header is also dropped, because `access_control` has already checked it.
 """
 
 from __future__ import annotations
@@ -33,9 +36,13 @@ FORWARDED_HEADERS = (
 )  # fmt: skip
 API_PATH_PREFIXES = ("/v1/", "/openapi.json", "/healthz")
 READ_METHODS = ("GET", "HEAD")
+READ_ONLY_HEADER = "cloudless-read-only"
+"""The page sets this header on a request that changes nothing although it has a body, such as a dry run."""
+EVENT_END = b"\n\n"
 ROUNDS_MAX = 3
 RETRY_DELAY_S = 0.15
 IDLE_TIMEOUT_S = 10.0
+STATUS_OK = 200
 STATUS_UNAVAILABLE = 503
 T = TypeVar("T")
 
@@ -85,49 +92,45 @@ class Proxy:
         )
 
     async def _forward(self, request: HttpRequest, body: bytes) -> AnyResponse:
-        retryable = request.verb in READ_METHODS or "idempotency-key" in request.headers
+        await self._coordinators.wait_for_addresses()
+        is_read = request.verb in READ_METHODS or READ_ONLY_HEADER in request.headers
+        repeatable = is_read or "idempotency-key" in request.headers
         reason = "the console has not discovered the HTTP address of any coordinator yet"
+        was_sent = False
         for attempt in range(ROUNDS_MAX):
             if attempt:
                 await asyncio.sleep(RETRY_DELAY_S * attempt)
             order = self._coordinators.in_order()
-            for address in order:
+            untried = list(order)
+            while untried:
+                address = self._coordinators.current if self._coordinators.current in untried else untried[0]
+                untried.remove(address)
                 try:
-                    response = await self._send(address, request, body)
+                    response = await self._send(address, request, body, may_move=repeatable and not was_sent)
                 except NoResponseError as error:
                     reason = str(error)
-                    self._coordinators.mark_failed(address)
-                    if error.sent and not retryable:
-                        return build_problem(
-                            504,
-                            "commit-uncertain",
-                            reason,
-                            "the request may have taken effect; check the result before you retry",
-                        )
+                    was_sent = was_sent or error.sent
+                    if untried:
+                        self._coordinators.switch(address, untried[0])
+                    if was_sent and not repeatable:
+                        return _build_uncertain_problem(reason)
                     continue
-                last = address == order[-1]
-                if (
-                    isinstance(response, HttpResponse)
-                    and response.status == STATUS_UNAVAILABLE
-                    and retryable
-                    and not last
-                ):
+                status = response.status if isinstance(response, HttpResponse) else STATUS_OK
+                if status == STATUS_UNAVAILABLE and repeatable and untried:
                     continue
-                if not isinstance(response, HttpResponse) or response.status < 500:
-                    self._coordinators.prefer(address)
+                if status < 500:
+                    self._coordinators.switch(order[0], address)
                 return response
-        return build_problem(
-            503,
-            "unavailable",
-            f"no coordinator is responding: {reason}",
-            "check that the cluster is running",
-            retryable=True,
-        )
+        if was_sent and not is_read:
+            return _build_uncertain_problem(reason)
+        return _build_unavailable_problem(f"no coordinator is responding: {reason}")
 
-    async def _send(self, address: str, request: HttpRequest, body: bytes) -> AnyResponse:
+    async def _send(self, address: str, request: HttpRequest, body: bytes, *, may_move: bool) -> AnyResponse:
         headers = {name: request.headers[name] for name in FORWARDED_HEADERS if name in request.headers}
         target = request.path + (f"?{request.query}" if request.query else "")
-        failed = self._coordinators.failure_event(address)
+        events = self._coordinators.get_events(address)
+        replaced, abandoned = events.replaced, events.abandoned
+        failed = replaced if may_move else abandoned
         if is_websocket_handshake(request):
             return await self._open_websocket(address, target, failed)
         response = await _run_unless_failed(failed, self._calls.request(address, request.verb, target, headers, body))
@@ -142,7 +145,10 @@ class Proxy:
             self._streams -= 1
             await close()
 
-        return replace(response, chunks=_stream_until_failed(failed, response.chunks), close=end)
+        if "last-event-id" in headers:  # The page resumes a watch on the new coordinator without losing a change.
+            return replace(response, chunks=_stream_until_failed(replaced, response.chunks), close=end)
+        problem = _build_unavailable_problem(f"{address} stopped responding before the end of the stream")
+        return replace(response, chunks=_stream_until_failed(abandoned, response.chunks, problem), close=end)
 
     async def _open_websocket(self, address: str, target: str, failed: asyncio.Event) -> AnyResponse:
         """Connect the browser to a coordinator. Only the handshake fails over, so a command never runs twice."""
@@ -153,6 +159,15 @@ class Proxy:
             return upstream
         # The socket has its own heartbeat. One slow health check must not terminate the user's shell.
         return WebSocketResponse(lambda browser: _relay_messages(browser, upstream), upstream.close)
+
+
+def _build_uncertain_problem(reason: str) -> HttpResponse:
+    hint = "the request may have taken effect; check the result before you retry"
+    return build_problem(504, "commit-uncertain", reason, hint)
+
+
+def _build_unavailable_problem(reason: str) -> HttpResponse:
+    return build_problem(STATUS_UNAVAILABLE, "unavailable", reason, "check that the cluster is running", retryable=True)
 
 
 async def _relay_messages(browser: WebSocket, upstream: WebSocket) -> None:
@@ -187,11 +202,18 @@ async def _run_unless_failed(failed: asyncio.Event, work: Coroutine[Any, Any, T]
             await asyncio.wait((work_task, event_task))
 
 
-async def _stream_until_failed(failed: asyncio.Event, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Yield the chunks of a coordinator's streaming response. Stop early if the coordinator is marked as failed."""
+async def _stream_until_failed(
+    failed: asyncio.Event, chunks: AsyncIterator[bytes], problem: HttpResponse | None = None
+) -> AsyncIterator[bytes]:
+    """Yield the complete server-sent events of a response. If `failed` is set first, end with `problem`."""
 
     async def next_chunk() -> bytes:
         return await anext(chunks, b"")
 
+    incomplete = b""
     while chunk := await _run_unless_failed(failed, next_chunk()):
-        yield chunk
+        events, end, incomplete = (incomplete + chunk).rpartition(EVENT_END)
+        if end:
+            yield events + end
+    if chunk is None and problem is not None:
+        yield f"event: problem\ndata: {problem.text!s}\n".encode()

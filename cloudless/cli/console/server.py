@@ -23,7 +23,7 @@ from cloudless.adapters.http.client import HttpClient, NoResponseError
 from cloudless.adapters.http.messages import AnyResponse, HttpRequest, HttpResponse
 from cloudless.adapters.http.server import HttpServer
 from cloudless.cli.console.access_control import RequestAuthorizer
-from cloudless.cli.console.coordinator_pool import CoordinatorPool
+from cloudless.cli.console.coordinator_pool import CoordinatorPool, Probe
 from cloudless.cli.console.proxy import Proxy
 from cloudless.core.cluster.seeds.addresses import split_address
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
@@ -33,6 +33,7 @@ REFRESH_PERIOD_S = 15.0
 REFRESH_RETRY_S = 1.0
 RENEW_PERIOD_S = 600.0
 STATUS_READY = 200
+BROWSER_CONNECTIONS = 6
 
 FindAddresses = Callable[[], list[str]]
 """A blocking function that queries the cluster for the coordinators' HTTP addresses. Raises CloudlessError."""
@@ -92,6 +93,7 @@ async def serve(listen: str, find_addresses: FindAddresses, find_tls: FindTls, *
         proxy = Proxy(authorizer, calls, coordinators)
         background_tasks = [
             asyncio.create_task(_refresh_addresses(coordinators, find_addresses)),
+            asyncio.create_task(_open_connections(coordinators, probe)),
             asyncio.create_task(_renew_certificate(calls, find_tls)),
             asyncio.create_task(coordinators.watch(lambda: proxy.is_in_use)),
         ]
@@ -115,6 +117,13 @@ async def _refresh_addresses(coordinators: CoordinatorPool, find_addresses: Find
         if addresses:
             coordinators.update_addresses(addresses)
         await asyncio.sleep(REFRESH_PERIOD_S if addresses else REFRESH_RETRY_S)
+
+
+async def _open_connections(coordinators: CoordinatorPool, probe: Probe) -> None:
+    """Connect while the browser starts, so that the first page does not wait for TCP and TLS handshakes."""
+    await coordinators.wait_for_addresses()
+    if coordinators.current:
+        await asyncio.gather(*(probe(coordinators.current) for _ in range(BROWSER_CONNECTIONS)))
 
 
 async def _renew_certificate(calls: HttpClient, find_tls: FindTls) -> None:

@@ -7,7 +7,6 @@ import * as theme from "../theme.js";
 import { button, notice } from "../ui/components.js";
 import { takeReturnRoute } from "./session.js";
 
-const PROVIDER_TIMEOUT_MS = 45_000;
 const content = document.getElementById("content");
 
 function show(...children) {
@@ -43,7 +42,7 @@ function openConsole() {
 async function showMethods(message) {
   const { oidcHost } = await get("/auth/methods");
   const startOidc = async () => {
-    const { url } = await call("POST", "/auth/oidc/start", { timeoutMs: PROVIDER_TIMEOUT_MS });
+    const { url } = await call("POST", "/auth/oidc/start");
     location.assign(url);
   };
   show(message, oidcHost ? buildAction(`Continue with ${oidcHost}`, startOidc) : null,
@@ -59,7 +58,7 @@ async function showLink(token) {
 
 async function finishOidc(body) {
   history.replaceState(null, "", location.pathname);
-  const { waitingAccountId } = await call("POST", "/auth/oidc/finish", { body, timeoutMs: PROVIDER_TIMEOUT_MS });
+  const { waitingAccountId } = await call("POST", "/auth/oidc/finish", { body });
   if (!waitingAccountId) return openConsole();
   return showMethods(notice("odd",
     h("p", {}, "Your account has no role yet. Send this account ID to an admin, and continue when you have a role."),

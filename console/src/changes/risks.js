@@ -3,7 +3,7 @@
 import { noticeList } from "./plan.js";
 
 // A coordinator may query nodes and registries to find the risks.
-export const RISK_CHECK = { headers: { "Request-Timeout": "25" }, timeoutMs: 30_000 };
+export const RISK_CHECK = { timeoutS: 25 };
 
 /**
  * Add risks to a plan for `openChangeDialog`. Its request then accepts their kinds.

@@ -10,7 +10,7 @@ import { PasswordMask, passwordToggle } from "../ui/passwords.js";
 import { CodeEditor } from "./code_editor.js";
 import { describePlan, showDeployment } from "./compose_plan.js";
 import { drafts } from "./drafts.js";
-import { PLAN_TIMEOUT_MS, reviewForm } from "./review_form.js";
+import { PLAN_TIMEOUT_S, reviewForm } from "./review_form.js";
 
 const EXAMPLE = `services:
   web:
@@ -48,7 +48,7 @@ export async function loadComposeEditor(context, { namespace, reload }) {
     if (compose.hasDamagedPassword || variables.hasDamagedPassword) return { problems: [DAMAGED_PASSWORD] };
     const { project, ...body } = read();
     const path = composePath(project, "deploy");
-    const planned = await call("POST", path, { body: { ...body, dryRun: true }, timeoutMs: PLAN_TIMEOUT_MS });
+    const planned = await call("POST", path, { body: { ...body, dryRun: true }, timeoutS: PLAN_TIMEOUT_S });
     if (planned.plan.problems?.length) return { problems: planned.plan.problems };
     const showResult = (response) => {
       deployed = { project, version: response.sourceVersion };

@@ -9,7 +9,7 @@ import { CodeEditor } from "./code_editor.js";
 import { showDeployment } from "./compose_plan.js";
 import { drafts } from "./drafts.js";
 import { addNamespace, findLine } from "./manifest_lines.js";
-import { PLAN_TIMEOUT_MS, reviewForm } from "./review_form.js";
+import { PLAN_TIMEOUT_S, reviewForm } from "./review_form.js";
 
 const FILE = "manifest.yaml";
 
@@ -60,7 +60,7 @@ const fullName = ({ namespace, name }) => `${namespace}/${name}`;
 // Return {workloads} or {problems}. On the page of a project, all workloads must belong to that project.
 async function planManifest(manifest, namespace) {
   try {
-    const options = { body: { manifest, recordEdits: true }, timeoutMs: PLAN_TIMEOUT_MS };
+    const options = { body: { manifest, recordEdits: true }, isRead: true, timeoutS: PLAN_TIMEOUT_S };
     const { workloads } = await call("POST", "/v1/WorkloadService/PlanWorkload", options);
     const problems = workloads.filter((plan) => namespace && plan.namespace !== namespace).map((plan) =>
       ({ workload: fullName(plan), field: "metadata.namespace", message: `must be \`${namespace}\` in this project` }));
@@ -72,7 +72,7 @@ async function planManifest(manifest, namespace) {
 }
 
 async function findRisks(manifest) {
-  const options = { body: { manifest, recordEdits: true }, ...RISK_CHECK };
+  const options = { body: { manifest, recordEdits: true }, isRead: true, ...RISK_CHECK };
   return (await call("POST", "/v1/WorkloadService/FindRisks", options)).risks;
 }
 

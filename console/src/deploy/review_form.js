@@ -7,7 +7,7 @@ import { fill, h, say } from "../dom.js";
 import { count } from "../format.js";
 import { button, buttonRow, notice } from "../ui/components.js";
 
-export const PLAN_TIMEOUT_MS = 30_000;
+export const PLAN_TIMEOUT_S = 25;
 
 // `editors` maps file names to editors. `loadPlan()` returns a plan for `openChangeDialog` with a `title`, or
 // {problems}, where a problem is {file, line, field, message, hint}.

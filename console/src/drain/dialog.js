@@ -23,7 +23,7 @@ const OUTCOMES = {
 
 export function openDrain(context, { nodeId }) {
   const path = `/v1/nodes/${encodeURIComponent(nodeId)}/drain-preview`;
-  const predict = (hasDeadline) => get(path, { hasDeadline }, { timeoutMs: 25_000 });
+  const predict = (hasDeadline) => get(path, { hasDeadline });
   const load = async () => [await readNode(nodeId), { false: await predict(false), true: await predict(true) }];
   prepare(`Drain ${nodeId}`, load, ([node, previews]) => confirmDrain(node, previews, predict));
 }

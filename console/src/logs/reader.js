@@ -11,7 +11,7 @@ import { LineSplitter } from "./lines.js";
 const CLOCK_SKEW_MS = 300_000;
 const SINCE_MAX_S = 10 * 365 * 86_400;
 // The server sends a keep-alive comment every ten seconds.
-const IDLE_TIMEOUT_MS = 35_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 export function searchPattern(search) {
   return new RegExp(`(${search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i");

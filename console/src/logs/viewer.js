@@ -130,7 +130,8 @@ class LogViewer {
     fill(this._downloadFailure);
     say(this._downloadButton, "Downloading…");
     try {
-      await downloadLogs(this._filters.selection, this._lifetime.signal);
+      const warnings = await downloadLogs(this._filters.selection, this._lifetime.signal);
+      if (warnings.length) fill(this._downloadFailure, notice("odd", `The file lacks some output: ${warnings.join("; ")}`));
     } catch (error) {
       fill(this._downloadFailure, notice("bad", `The logs could not be downloaded: ${error.message}`));
     }

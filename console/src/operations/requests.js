@@ -54,10 +54,9 @@ function replaceQuotedCommands(message) {
 // Return the name under which `access.may` lists a method such as "RunService/StartRun".
 export const operationOf = (method) => `POST /v1/${method}`;
 
-export async function callMethod(method, body, { timeoutS = 25, headers } = {}) {
-  const options = { body, headers: { "Request-Timeout": timeoutS, ...headers }, timeoutMs: (timeoutS + 2) * 1000 };
+export async function callMethod(method, body, options = {}) {
   try {
-    return await call("POST", `/v1/${method}`, options);
+    return await call("POST", `/v1/${method}`, { body, timeoutS: 25, ...options });
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     throw Object.assign(error, { message: replaceCommands(error.message), hint: replaceCommands(error.hint) });

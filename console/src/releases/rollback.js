@@ -13,7 +13,7 @@ import { describeData, followDataRollback, hasPoint } from "./data_rollback.js";
 
 const DATA_NOTE = "The data in volumes is not rolled back.";
 // The plan of a rollback with data queries the nodes.
-const DATA_PLAN_OPTIONS = { headers: { "Request-Timeout": "25" }, timeoutMs: 30_000 };
+const DATA_PLAN_OPTIONS = { timeoutS: 25 };
 
 // `number` is the release to restore, and defaults to the last healthy release. `newest` is the release that the user
 // wants to undo. `withData` also restores the data that the release last had.

@@ -6,7 +6,6 @@ import { poll } from "../ui/poll.js";
 const PAGE_SIZE = 200;
 const REQUESTS_MAX = 1000;
 const GAPS_MAX = 10;
-const TIMEOUT_MS = 35_000;
 
 /**
  * @typedef {object} RequestLine
@@ -92,7 +91,7 @@ export class RequestFeed {
   #read(position, signal) {
     // The log is on the agents, so it is available without a quorum.
     const parameters = { ...this.#filter, limit: PAGE_SIZE, consistency: "CONSISTENCY_STALE", ...position };
-    return get("/v1/requests", parameters, { signal, timeoutMs: TIMEOUT_MS });
+    return get("/v1/requests", parameters, { signal });
   }
 
   /** If more than a page has arrived, start again at the end instead of falling behind. @param {AbortSignal} signal */

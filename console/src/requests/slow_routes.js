@@ -16,7 +16,6 @@ import { visitorText } from "./table.js";
 useStyles(import.meta.resolve("./requests.css"));
 
 const REFRESH_MS = 30_000;
-const TIMEOUT_MS = 35_000;
 /** @type {Record<string, string>} */
 const VERDICTS = {
   "cpu-limit": "CPU limit", "host-cpu": "Host CPU", "cpu-steal": "CPU steal", "memory-limit": "Memory limit",
@@ -41,7 +40,7 @@ export function showSlowRoutes(element, namespace, workload) {
     !workload || diagnosis.workload === workload || diagnosis.service === `${namespace}/${workload}`;
   const parameters = { namespace, consistency: "CONSISTENCY_STALE" };
   /** @param {AbortSignal} signal */
-  const load = (signal) => get("/v1/ingress/slow-routes", parameters, { signal, timeoutMs: TIMEOUT_MS });
+  const load = (signal) => get("/v1/ingress/slow-routes", parameters, { signal });
   redraw(element);
   return poll(load, {
     everyMs: REFRESH_MS,

@@ -56,7 +56,8 @@ function planCreation(name) {
 }
 
 async function planReplacement({ namespace, name, version, updatedAtMs, updatedBy, usedBy }, value) {
-  const { equal } = await call("POST", "/v1/SecretService/CompareSecret", { body: { namespace, name, value } });
+  const options = { body: { namespace, name, value }, isRead: true };
+  const { equal } = await call("POST", "/v1/SecretService/CompareSecret", options);
   const users = usedBy.filter((user) => !equal || user.version !== version);
   const effects = await Promise.all(users.map((user) => planEffect({ namespace, name: user.workload }, name)));
   const restarted = effects.filter((effect) => effect.action === "restart").map((effect) => effect.name);

@@ -41,9 +41,8 @@ export function emptyState(text, ...actions) {
 
 // Describe a failed read. Set `stale` if the page still shows the result of an earlier read.
 export function errorState(error, { stale = false } = {}) {
-  const reason = error.name === "TimeoutError" ? "the request timed out" : error.message;
   return notice("bad",
-    h("p", {}, stale ? "The data below may be out of date: " : "The data could not be loaded: ", reason),
+    h("p", {}, stale ? "The data below may be out of date: " : "The data could not be loaded: ", error.message),
     error instanceof ApiError && error.hint ? h("p", {}, error.hint) : null);
 }
 

@@ -40,7 +40,7 @@ export function openAdopt({ announce }, copy) {
 export function openDelete({ announce }, copy) {
   const { namespace, name, id, nodeId } = copy;
   const title = `Delete a copy of ${namespace}/${name}`;
-  const inspect = () => callMethod("VolumeService/InspectVolumes", { namespace, ids: [id] });
+  const inspect = () => callMethod("VolumeService/InspectVolumes", { namespace, ids: [id] }, { isRead: true });
   prepare(title, () => Promise.all([requireCopy(copy), inspect()]), ([volumes, inspected]) => {
     // If only copies of the volume exist, there is no revision to compare.
     const write = createVolumeWriter(VOLUME_ACTIONS.deleteCopy, copy, volumes, { check: () => requireCopy(copy) });

@@ -246,7 +246,7 @@ function snapshotSection({ namespace, name }, offer) {
     element.hidden = !isVisible;
     list?.end();
     if (!isVisible) return;
-    list = liveStatus((signal) => get(path, {}, { signal, timeoutMs: 27_000 }), render, { everyMs: 10_000 });
+    list = liveStatus((signal) => get(path, {}, { signal }), render, { everyMs: 10_000 });
     element.replaceChildren(panel({ title: "Snapshots" }, list.element));
   }
   return { element, setVisible };

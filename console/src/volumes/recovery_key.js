@@ -19,7 +19,8 @@ export function pendingKeyNotice(context) {
 export function openKey({ announce }) {
   const title = "Save the recovery key";
   const write = createWriter("VolumeBackupService/ConfirmRecoveryKey");
-  prepare(title, () => callMethod(VOLUME_ACTIONS.showRecoveryKey.method, {}), ({ recoveryKey }) => {
+  const reveal = () => callMethod(VOLUME_ACTIONS.showRecoveryKey.method, {}, { isRead: true });
+  prepare(title, reveal, ({ recoveryKey }) => {
     if (!recoveryKey) return showInfo(title, h("p", {}, "An admin has already saved the recovery key."));
     return ask({
       title,

@@ -74,3 +74,40 @@ def test_a_past_time_range_reports_missing_output(browser, messages):
         page.get_by_text("No lines.").wait_for()
         assert page.get_by_text("the log was rotated").is_visible()
         page.context.close()
+
+
+def answer_download(page, *events):
+    """Click Download, and answer with a stream that ends after these events. Return the list of saved files."""
+    page.wait_for_selector(".log-status >> text=Following.")
+    downloads = []
+    page.on("download", lambda download: downloads.append(download))
+    page.route("**/v1/logs?*", lambda route: route.fulfill(body="".join(f"{event}\n\n" for event in events)))
+    page.get_by_role("button", name="Download").click()
+    return downloads
+
+
+@pytest.mark.parametrize(
+    ("ending", "reason"),
+    [((), "the connection was lost"), (('event: problem\ndata: {"detail": "c1 has stopped"}',), "c1 has stopped")],
+)
+def test_an_interrupted_download_gives_a_reason_and_no_file(browser, messages, ending, reason):
+    messages.append(HISTORY_END)
+    with crowd(tasks_count=1) as (_, address):
+        page = open_page(browser, address, LOGS)
+        downloads = answer_download(page, f"data: {json.dumps(LINE)}", *ending)
+        page.get_by_text(f"The logs could not be downloaded: {reason}").wait_for()
+        assert downloads == []
+        page.context.close()
+
+
+def test_a_download_with_missing_output_says_so_on_the_page_and_in_the_file(browser, messages):
+    messages.append(HISTORY_END)
+    with crowd(tasks_count=1) as (_, address):
+        page = open_page(browser, address, LOGS)
+        with page.expect_download() as download:
+            answer_download(
+                page, *(f"data: {json.dumps(part)}" for part in (LINE, {"notice": "n2 is offline"}, HISTORY_END))
+            )
+        page.get_by_text("The file lacks some output: n2 is offline").wait_for()
+        assert download.value.path().read_text().startswith("# Warning: n2 is offline\n")
+        page.context.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
@@ -13,6 +14,7 @@ import pytest
 from cloudless.adapters.http.client import HttpClient
 from cloudless.adapters.http.messages import JSON, HttpRequest, HttpResponse, StreamingResponse, WebSocketResponse
 from cloudless.adapters.http.server import HttpServer
+from cloudless.cli.console import coordinator_pool
 from cloudless.cli.console.access_control import RequestAuthorizer
 from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.cli.console.proxy import Proxy
@@ -26,27 +28,29 @@ OWN = {"Authorization": f"Bearer {TOKEN}"}
 
 @dataclass
 class Upstream:
-    """A coordinator as far as the proxy sees it. `behave`: "answer", "break" or "hang"."""
+    """A fake coordinator. While `running` is cleared, it responds neither to requests nor to probes."""
 
     name: str
-    behave: str = "answer"
+    is_ready: bool = True
+    probes: int = 0
+    running: asyncio.Event = field(default_factory=asyncio.Event)
     status: int = 200
     asked: list[HttpRequest] = field(default_factory=list)
     server: HttpServer | None = None
     broken: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def start(self) -> str:
+        self.running.set()
         self.server = HttpServer("127.0.0.1:0", {}, self.answer)
         await self.server.start()
         return f"127.0.0.1:{self.server.port}"
 
     async def answer(self, asked: HttpRequest) -> HttpResponse | StreamingResponse:
         self.asked.append(asked)
-        if self.behave == "hang":
-            await asyncio.sleep(NEVER_S)
+        await self.running.wait()
         if asked.path == "/v1/exec" and self.status == 200:
             return WebSocketResponse(self._echo, self._closed)
-        if asked.path == "/v1/watch":
+        if asked.path in ("/v1/watch", "/v1/logs"):
             return StreamingResponse("text/event-stream", self._events(), self._closed)
         return HttpResponse(self.status, f'{{"by": "{self.name}"}}', JSON, {"ETag": '"7"', "Set-Cookie": "a=b"})
 
@@ -58,8 +62,9 @@ class Upstream:
             self.broken.set()
 
     async def _events(self) -> AsyncIterator[bytes]:
-        yield f"data: {self.name}\n\n".encode()
+        yield f"data: {self.name}\n\ndata: la".encode()
         await self.broken.wait()
+        yield b"st\n\n"
 
     async def _closed(self) -> None:
         return
@@ -84,7 +89,7 @@ class Rig:
 
 
 @contextlib.asynccontextmanager
-async def rig() -> AsyncIterator[Rig]:
+async def rig(count: int = 2) -> AsyncIterator[Rig]:
     first, second = Upstream("first"), Upstream("second")
     addresses = [await first.start(), await second.start()]
     async with contextlib.AsyncExitStack() as stack:
@@ -94,10 +99,13 @@ async def rig() -> AsyncIterator[Rig]:
         calls = await stack.enter_async_context(HttpClient(None, ""))
 
         async def probe(address: str) -> bool | None:
-            return {"answer": True, "hang": None}[(first if address == addresses[0] else second).behave]
+            upstream = first if address == addresses[0] else second
+            upstream.probes += 1
+            await upstream.running.wait()
+            return upstream.is_ready
 
         coordinators = CoordinatorPool(probe)
-        coordinators.update_addresses(addresses)
+        coordinators.update_addresses(addresses[:count])
         handler: list[Callable[[HttpRequest], object]] = []
 
         async def answer(asked: HttpRequest) -> HttpResponse | StreamingResponse:
@@ -110,6 +118,7 @@ async def rig() -> AsyncIterator[Rig]:
         handler.append(Proxy(gate, calls, coordinators).handle_request)
         session = await stack.enter_async_context(aiohttp.ClientSession())
         base = f"http://127.0.0.1:{server.port}"
+        stack.callback(asyncio.create_task(coordinators.watch(lambda: True)).cancel)
         yield Rig(base, gate, first, second, coordinators, session, addresses)
 
 
@@ -207,35 +216,119 @@ async def test_one_that_cannot_now_is_passed_over_for_what_may_be_repeated() -> 
     async with rig() as at:
         at.first.status = 503
         assert await at.ask("GET", "/v1/nodes") == (200, '{"by": "second"}')
-        at.coordinators.prefer(at.addresses[0])
+        at.coordinators.switch(at.addresses[1], at.addresses[0])
         assert (await at.ask("POST", "/v1/cluster/transfer-leader"))[0] == 503
         assert (await at.ask("POST", "/v1/nodes/n/drain", Idempotency_Key="k"))[0] == 200
 
 
-async def test_a_frozen_one_is_given_up_with_its_stream_and_what_waits() -> None:
-    async with rig() as at:
-        watching = asyncio.create_task(at.coordinators.watch(lambda: True))
-        async with at.session.get(at.base + "/v1/watch", headers=OWN) as stream:
-            assert await stream.content.readline() == b"data: first\n"
-            at.first.behave = "hang"
-            async with asyncio.timeout(DEADLINE_S):
-                said = await at.ask("GET", "/v1/nodes")
-                await stream.read()  # ends
-        assert said == (200, '{"by": "second"}')
-        watching.cancel()
+@pytest.fixture
+def quick_probes(monkeypatch):
+    """Probe frequently, and never abandon a coordinator."""
+    monkeypatch.setattr(coordinator_pool, "PROBE_PERIOD_S", 0.01)
+    monkeypatch.setattr(coordinator_pool, "HEAD_START_S", 0.02)
+    monkeypatch.setattr(coordinator_pool, "READY_TIMEOUT_S", NEVER_S)
 
 
-async def test_what_may_have_happened_is_not_repeated() -> None:
-    async with rig() as at:
-        at.first.behave = "hang"
-        asking = asyncio.create_task(at.ask("POST", "/v1/cluster/transfer-leader"))
-        async with asyncio.timeout(DEADLINE_S):
-            while not at.first.asked:
-                await asyncio.sleep(0.01)
-            at.coordinators.mark_failed(at.addresses[0])
-            status, text = await asking
-        assert (status, "commit-uncertain" in text) == (504, True)
+@pytest.fixture
+def quick_timeout(quick_probes, monkeypatch):
+    monkeypatch.setattr(coordinator_pool, "READY_TIMEOUT_S", 0.1)
+
+
+async def until(condition):
+    async with asyncio.timeout(DEADLINE_S):
+        while not condition():
+            await asyncio.sleep(0.01)
+
+
+async def send_to_frozen(at, path, **headers):
+    """Freeze both coordinators, and return the task of a POST request that the first one has received."""
+    at.first.running.clear()
+    at.second.running.clear()
+    request = asyncio.create_task(at.ask("POST", path, **headers))
+    await until(lambda: at.first.asked)
+    return request
+
+
+@pytest.mark.parametrize("count", [1, 2])
+async def test_late_probes_abort_nothing_if_no_other_coordinator_is_ready(quick_timeout, count):
+    async with rig(count) as at, at.session.get(at.base + "/v1/logs", headers=OWN) as logs:
+        at.first.asked.clear()
+        write = await send_to_frozen(at, "/v1/cluster/transfer-leader")
+        probes = at.first.probes
+        await until(lambda: at.first.probes > probes + 2)
+        at.first.running.set()
+        at.first.broken.set()
+        assert await write == (200, '{"by": "first"}')
+        assert await logs.read() == b"data: first\n\ndata: last\n\n"
+
+
+async def test_a_write_and_a_log_finish_on_a_slow_coordinator_that_was_replaced(quick_probes):
+    async with rig() as at, at.session.get(at.base + "/v1/logs", headers=OWN) as logs:
+        at.first.asked.clear()
+        write = await send_to_frozen(at, "/v1/cluster/transfer-leader")
+        at.second.running.set()
+        await until(lambda: at.coordinators.current == at.addresses[1])
+        at.first.running.set()
+        at.first.broken.set()
+        assert await write == (200, '{"by": "first"}')
+        assert await logs.read() == b"data: first\n\ndata: last\n\n"
         assert at.second.asked == []
+
+
+@pytest.mark.parametrize("headers", [{"Cloudless_Read_Only": "true"}, {"Idempotency_Key": "k"}])
+async def test_a_repeatable_request_and_the_watch_leave_a_frozen_coordinator_at_once(quick_probes, headers):
+    async with rig() as at, at.session.get(at.base + "/v1/watch", headers={**OWN, "Last-Event-ID": "7"}) as watch:
+        at.first.asked.clear()
+        request = await send_to_frozen(at, "/v1/workloads/default/web/edit", **headers)
+        at.second.running.set()
+        async with asyncio.timeout(DEADLINE_S):
+            assert await request == (200, '{"by": "second"}')
+            assert await watch.read() == b"data: first\n\n"
+
+
+async def test_a_request_moves_only_once_between_slow_coordinators(quick_probes):
+    async with rig() as at:
+        request = await send_to_frozen(at, "/v1/workloads/default/web/edit", Cloudless_Read_Only="true")
+        at.coordinators.switch(*at.addresses)
+        await until(lambda: at.second.asked)
+        at.coordinators.switch(*reversed(at.addresses))
+        at.second.running.set()
+        assert await request == (200, '{"by": "second"}')
+        assert (len(at.first.asked), len(at.second.asked)) == (1, 1)
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+async def test_a_write_and_a_log_end_with_a_reason_if_their_coordinator_stays_frozen(quick_timeout, has_quorum):
+    async with rig() as at, at.session.get(at.base + "/v1/logs", headers=OWN) as logs:
+        at.first.asked.clear()
+        write = await send_to_frozen(at, "/v1/cluster/transfer-leader")
+        at.second.is_ready = has_quorum
+        at.second.running.set()
+        async with asyncio.timeout(DEADLINE_S):
+            status, text = await write
+            line, problem, rest = (await logs.text()).split("\n\n")
+        assert (status, json.loads(text)["code"]) == (504, "commit-uncertain")
+        assert at.second.asked == []
+        assert (line, rest) == ("data: first", "")
+        assert "stopped responding" in json.loads(problem.removeprefix("event: problem\ndata: "))["detail"]
+
+
+@pytest.mark.parametrize(
+    ("headers", "code"),
+    [({"Cloudless_Read_Only": "true"}, "unavailable"), ({"Idempotency_Key": "k"}, "commit-uncertain")],
+)
+async def test_only_a_write_may_have_taken_effect_when_the_only_coordinator_stops(headers, code):
+    async with rig(count=1) as at:
+        request = await send_to_frozen(at, "/v1/workloads/default/web/edit", **headers)
+        await at.first.server.stop()
+        assert json.loads((await request)[1])["code"] == code
+
+
+async def test_the_first_request_waits_until_the_coordinators_are_discovered(monkeypatch):
+    async with rig(count=0) as at:
+        monkeypatch.setattr("cloudless.cli.console.proxy.ROUNDS_MAX", 1)
+        asyncio.get_running_loop().call_later(0.1, at.coordinators.update_addresses, at.addresses)
+        assert await at.ask("GET", "/v1/nodes") == (200, '{"by": "first"}')
 
 
 async def test_without_any_coordinator_it_says_so() -> None:

@@ -149,6 +149,17 @@ def test_what_a_script_imports_is_there(path: Path) -> None:
         assert (path.parent / name).is_file() or name.removeprefix("../vendor/") in BUNDLED_FILES, name
 
 
+def test_the_page_preloads_exactly_the_modules_that_it_starts_with() -> None:
+    imported, unread = set(), [DIRECTORY.resolve() / "main.js"]
+    while unread:
+        if (path := unread.pop()) not in imported:
+            imported.add(path)
+            names = re.findall(r'(?:from|^import) "(\.[^"]+)"', path.read_text(encoding="utf-8"), re.MULTILINE)
+            unread += [(path.parent / name).resolve() for name in names]
+    preloaded = re.findall(r'"modulepreload" href="([^"]+)"', (DIRECTORY / "index.html").read_text(encoding="utf-8"))
+    assert preloaded == sorted(path.relative_to(DIRECTORY.resolve()).as_posix() for path in imported)
+
+
 def test_the_page_loads_nothing_of_elsewhere_and_runs_nothing_inline() -> None:
     page = (DIRECTORY / "index.html").read_text(encoding="utf-8")
     assert re.findall(r'(?:src|href)="(https?:|//)', page) == []
