@@ -152,7 +152,7 @@ class AgentReadinessCheck:
     def __init__(self, settings: AgentSettings, *, fresh: bool) -> None:
         self._settings = settings
         self._tls = _create_tls_context(settings) if settings.tls else None
-        self._fresh = fresh
+        self._waits_for_connection = fresh and not _has_only_local_coordinator(settings)
         self._served_s: float | None = None
 
     def __call__(self) -> str:
@@ -165,7 +165,7 @@ class AgentReadinessCheck:
             return "the agent is not connected to a coordinator yet"
         self._served_s = self._served_s or time.monotonic()
         unreached = bool(metrics.get(_UNREACHED))
-        if self._fresh and not unreached and time.monotonic() - self._served_s < CONNECT_BACK_WAIT_S:
+        if self._waits_for_connection and not unreached and time.monotonic() - self._served_s < CONNECT_BACK_WAIT_S:
             return "waiting for the coordinators to connect to the agent"
         if unreached:
             click.echo(_UNREACHABLE_WARNING.format(port=split_address(self._settings.listen_address)[1]), err=True)
@@ -184,6 +184,12 @@ class AgentReadinessCheck:
             line.rpartition(" ") for line in body.splitlines() if line.startswith((_PRIMARY, _UNREACHED, _CORDONED))
         )
         return {name: float(value) for name, _, value in lines}
+
+
+def _has_only_local_coordinator(settings: AgentSettings) -> bool:
+    """No firewall or NAT separates the first agent of a cluster from the coordinator that it runs beside."""
+    hosts = {address.rpartition(":")[0] for address in settings.coordinators}
+    return hosts == {settings.advertise_address.rpartition(":")[0]}
 
 
 def _create_tls_context(settings: AgentSettings) -> ssl.SSLContext:

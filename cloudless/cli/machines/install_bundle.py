@@ -108,6 +108,8 @@ install_packages() {{
   install_libraries
   # Force the reinstallation, because a different build may have the same version.
   install --quiet --no-index --no-deps --force-reinstall ./cloudless-*.whl
+  # pip would compile cloudless twice, and use only one core.
+  "$new/bin/python" -m compileall -qq -j 0 "$new/lib/python$minor/site-packages" || true
   "$new/bin/cloudless" --version >/dev/null
 }}
 if has_build "$dir"; then

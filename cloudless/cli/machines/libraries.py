@@ -14,7 +14,7 @@ NO_INDEX = "the host cannot use its Python package index"
 
 INSTALL_LIBRARIES = rf"""
 run_pip() {{ "$new/bin/python" ${{pip:--m pip}} --retries 2 --disable-pip-version-check --no-input "$@"; }}
-install() {{ run_pip install --find-links . --progress-bar off --root-user-action ignore "$@"; }}
+install() {{ run_pip install --find-links . --no-compile --progress-bar off --root-user-action ignore "$@"; }}
 # pip would wait for an unreachable index once for each library, so test the index with a single request.
 probe_index() {{
   if [ "$like_here" = yes ]; then set -- --retries 1 --timeout 5; fi

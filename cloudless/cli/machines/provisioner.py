@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -98,6 +99,18 @@ class Provisioner:
     def check_hosts(self) -> None:
         self._reject_duplicate_names()
         self._refuse_second_cluster()
+
+    def upload_to_empty_hosts(self) -> None:
+        """Upload cloudless ahead of `install_hosts`, which repeats a failed upload and reports its error."""
+        bundle = self.bundle
+
+        def upload(machine: Machine) -> None:
+            if machine.host is not None and not machine.host.installed and not bundle.is_installed(machine.host.build):
+                with suppress(CloudlessError):
+                    upload_bundle(machine, bundle)
+                    machine.host = replace(machine.host, build=bundle.build)
+
+        _run_concurrently(self.machines, upload)
 
     def install_hosts(self) -> None:
         if all(machine.error for machine in self.machines):

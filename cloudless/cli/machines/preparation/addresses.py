@@ -76,6 +76,8 @@ def _find_first_address(machine: Machine) -> str:
     """Prefer the address at which SSH arrives, because users reach it, and IPv4, because service addresses need it."""
     candidates = machine.ssh.run("printenv SSH_CONNECTION").out.split()[-2:-1]
     for destination in _DEFAULT_ROUTE_EXAMPLES:
+        if any(is_ip(address) and _is_routable(address) and ":" not in address for address in candidates):
+            break
         candidates += run_probe(machine, probe.find_route, destination)[:1]
     if usable := [address for address in candidates if is_ip(address) and _is_routable(address)]:
         return min(usable, key=lambda address: ":" in address)

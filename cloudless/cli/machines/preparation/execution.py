@@ -5,6 +5,9 @@ The firewalls come first, so that a blocked port is reported before any package 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
 import click
 
 from cloudless.cli.machines.preparation import probe
@@ -30,8 +33,11 @@ from cloudless.settings import COORDINATOR_DATA_DIR
 _NOT_INSTALLED = "cloudless was not installed"
 
 
-def prepare_hosts(plan: Plan, cluster_profile: str) -> dict[str, str]:
-    """Prepare the hosts, and return `Connectivity.client_addresses`. Raises StartupError or Unavailable."""
+def prepare_hosts(plan: Plan, cluster_profile: str, upload: Callable[[], None] = lambda: None) -> dict[str, str]:
+    """Prepare the hosts, and return `Connectivity.client_addresses`. Raises StartupError or Unavailable.
+
+    `upload` runs while the packages are installed, because these are the two slowest steps.
+    """
     run_step(plan.hosts, _open_firewall, _NOT_INSTALLED)
     connectivity = check_connectivity(plan)
     _require_open_ports(plan, connectivity)
@@ -42,8 +48,16 @@ def prepare_hosts(plan: Plan, cluster_profile: str) -> dict[str, str]:
         _set_profile(plan, connectivity.round_trip_ms)
     else:
         _check_profile(cluster_profile, connectivity.round_trip_ms)
-    run_step(plan.joining, lambda host, machine: install_packages(machine, host.packages), _NOT_INSTALLED)
+    with ThreadPoolExecutor(1) as pool:
+        consequence = "cloudless was not started"
+        packages = pool.submit(run_step, plan.joining, _install_packages, consequence)
+        upload()
+        packages.result()
     return connectivity.client_addresses
+
+
+def _install_packages(host: HostPlan, machine: Machine) -> None:
+    install_packages(machine, host.packages)
 
 
 def _open_firewall(host: HostPlan, machine: Machine) -> None:

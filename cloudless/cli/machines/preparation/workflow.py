@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 
@@ -72,7 +72,7 @@ class Preparation:
             original.stores_public_addresses = not self.is_declined
             original.run()
             return original.machines
-        provisioner.client_addresses = self.prepare(provisioner.membership)
+        provisioner.client_addresses = self.prepare(provisioner.membership, provisioner.upload_to_empty_hosts)
         provisioner.service_range = plan.service_range
         _assign_requests(provisioner, plan)
         provisioner.install_hosts()
@@ -91,8 +91,8 @@ class Preparation:
             self.plan, self._old_address = plan, old_host.address if old_host else ""
         self._confirm("")
 
-    def prepare(self, membership: Membership | None) -> dict[str, str]:
-        return prepare_hosts(self.plan, membership.profile if membership else "") if self.plan else {}
+    def prepare(self, membership: Membership | None, upload: Callable[[], None] = lambda: None) -> dict[str, str]:
+        return prepare_hosts(self.plan, membership.profile if membership else "", upload) if self.plan else {}
 
     def remove_replaced_host(self) -> None:
         """Close the firewalls to the address of the replaced host, unless a host still uses it."""

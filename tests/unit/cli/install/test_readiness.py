@@ -109,3 +109,15 @@ def test_a_problem_that_needs_user_action_is_reported_with_a_fix(monkeypatch, ca
     said = capsys.readouterr().err
     assert cure in said
     assert bool(said) is bool(cure)
+
+
+@pytest.mark.parametrize(
+    ("coordinators", "waits"), [(["10.0.0.2"], False), (["10.0.0.1"], True), (["10.0.0.2", "10.0.0.1"], True)]
+)
+def test_only_an_agent_with_a_remote_coordinator_waits_for_its_connection(monkeypatch, coordinators, waits):
+    addresses = tuple(f"{host}:7380" for host in coordinators)
+    settings = AgentSettings(node_id="n1", coordinators=addresses, advertise_address="10.0.0.2:8090", tls=False)
+    check = readiness.AgentReadinessCheck(settings, fresh=True)
+    monkeypatch.setattr(readiness, "CONNECT_BACK_WAIT_S", float("inf"))
+    monkeypatch.setattr(check, "_read_metrics", lambda: {readiness._PRIMARY: 1.0})
+    assert bool(check()) == waits

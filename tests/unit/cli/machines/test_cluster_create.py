@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import threading
 from collections import defaultdict
 from contextlib import nullcontext
 from unittest.mock import Mock
@@ -12,17 +13,19 @@ from click.testing import CliRunner
 from cloudless import __version__
 from cloudless.cli.machines import encryption, provisioner, recovery_source, replacement
 from cloudless.cli.machines.cluster_hosts import ClusterHost
+from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.membership import Membership
-from cloudless.cli.machines.preparation import connectivity, existing_cluster, probe, workflow
+from cloudless.cli.machines.preparation import connectivity, execution, existing_cluster, probe, workflow
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.ssh import CommandResult, Ssh
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
-from cloudless.errors import BackupError, Conflict, WaitTimeout
+from cloudless.errors import BackupError, Conflict, StartupError, WaitTimeout
 from cloudless.offline.target_restore import DownloadedState
 from cloudless.rpc.v1.cluster_pb2 import Member
 from cloudless.rpc.v1.network_pb2 import GetNetworkResponse
 from cloudless.rpc.v1.node_pb2 import Node
+from tests.waiting import DEADLINE_S
 
 
 class Servers:
@@ -101,6 +104,8 @@ def servers(tmp_path, monkeypatch):
     monkeypatch.setattr(probe, "find_route", Mock(__name__="find_route", return_value=[]))
     monkeypatch.setattr(probe, "_measure_round_trip", lambda at, _: servers.measure([at])[0])
     monkeypatch.setattr(provisioner.Provisioner, "install_hosts", lambda self: servers.install(self))
+    monkeypatch.setattr(provisioner, "build_bundle", lambda with_etcd: Bundle(b"", "build"))
+    monkeypatch.setattr(provisioner, "upload_bundle", Mock())
     monkeypatch.setattr(provisioner, "query_membership", servers.query_membership)
     monkeypatch.setattr(workflow, "query_membership", servers.query_membership)
     monkeypatch.setattr(workflow, "open_cluster_hosts", lambda *_: nullcontext(cluster))
@@ -127,6 +132,37 @@ def test_a_new_cluster_has_one_or_three_coordinators(servers, hosts, coordinator
     assert servers.list_new_coordinators() == coordinators.split()
     assert (first.address, first.free_ports, first.settings) == ("10.0.0.1", True, ("PROFILE=wan",))
     assert all("docker.io" in servers.changes[name] for name in hosts.split())
+
+
+@pytest.mark.parametrize(("error", "build"), [(None, "build"), (StartupError("the disk is full"), "")])
+def test_cloudless_is_uploaded_while_the_packages_are_installed(servers, monkeypatch, error, build):
+    both_started = threading.Barrier(2, timeout=DEADLINE_S)
+
+    def upload(machine, bundle):
+        both_started.wait()
+        if error:
+            raise error
+
+    monkeypatch.setattr(execution, "install_packages", lambda machine, plan: both_started.wait())
+    monkeypatch.setattr(provisioner, "upload_bundle", upload)
+    run("cluster create -y h1")
+    assert [(machine.host.build, machine.error) for machine in servers.installation.machines] == [(build, None)]
+
+
+def test_nothing_is_uploaded_early_to_a_blocked_host_or_a_member(servers):
+    servers.blocked.add(7380)
+    run("cluster create -y h1", fails=True)
+    servers.blocked.clear()
+    servers.add_member("h1", coordinator=True)
+    run("cluster create -y h1 h2")
+    assert [call.args[0].id for call in provisioner.upload_bundle.call_args_list] == ["h2"]
+
+
+def test_hosts_with_one_host_name_get_their_own_names_in_the_plan(servers):
+    for name in ("h1", "h2"):
+        servers.facts[name] = {"name": "ubuntu", "instance": name}
+    plan = json.loads(run("cluster create --dry-run -o json h1 h2").stdout)
+    assert [host["name"] for host in plan["hosts"]] == ["h1", "h2"]
 
 
 def list_switches():
