@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from cloudless.adapters.data_location.move import DataMover
 from cloudless.adapters.host.import_tuning import compact_imports, omit_charset_detection
 from cloudless.adapters.host.malloc_tuning import limit_arenas, trim_heap_periodically
+from cloudless.agent.exit_deadline import ExitDeadline
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import report_fatal_error
 from cloudless.observability.telemetry_setup import start_observability
@@ -30,6 +31,7 @@ def main(*, supervised: bool = False) -> int:
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
     limit_arenas(1)  # the agent's many threads are mostly idle
     omit_charset_detection()
+    deadline = ExitDeadline()
     try:
         settings = read_agent_settings()
         start_observability("agent", settings)
@@ -38,11 +40,12 @@ def main(*, supervised: bool = False) -> int:
             # Imported late so that invalid settings are reported without waiting for gRPC to load.
             from cloudless.agent.runtime import run_agent
 
-        asyncio.run(_run(run_agent(settings)))
+        asyncio.run(_run(run_agent(settings, before_cleanup=deadline.start)))
     except StartupError as error:
         report_fatal_error(error, "cloudless agent")
         return exit_code_of(error, supervised=supervised)
     finally:
+        deadline.cancel()
         stop_tracing()
     return 0
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -33,10 +33,14 @@ from cloudless.settings import AgentSettings
 A = TypeVar("A")
 STOP_EXTENSION_S = 30.0
 """How long systemd waits after each progress report during a shutdown of the host, before it kills the agent."""
+LOOPS_STOP_S = 3.0
+"""A canceled loop may wait for Docker to remove a helper container. The rest of the shutdown continues without it."""
 
 
-async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) -> None:
-    """Run the agent until it receives SIGTERM or SIGINT.
+async def run_agent(
+    settings: AgentSettings, limits: AgentLimits | None = None, before_cleanup: Callable[[], None] = lambda: None
+) -> None:
+    """Run the agent until it receives SIGTERM or SIGINT. `before_cleanup` is called when only its cleanup remains.
 
     Raises StartupError. Any other exception is a bug, and tasks keep running in that case too.
     """
@@ -61,6 +65,7 @@ async def run_agent(settings: AgentSettings, limits: AgentLimits | None = None) 
         await _run_until(stop, agent, notify_socket, stop_tasks=settings.stop_tasks_on_exit)
         agent.runner.detach()
         await agent.network.close(tear_down=settings.stop_tasks_on_exit)
+        before_cleanup()
 
 
 async def _run_unless_stopped(stop: asyncio.Event, work: Coroutine[Any, Any, A]) -> A | None:
@@ -89,7 +94,7 @@ async def _run_until(stop: asyncio.Event, agent: Components, notify_socket: str,
     finally:
         for task in work:
             task.cancel()
-        await asyncio.gather(*work, return_exceptions=True)
+        await asyncio.wait([asyncio.gather(*work, return_exceptions=True)], timeout=LOOPS_STOP_S)
 
 
 async def _prepare_exit(agent: Components, notify_socket: str, *, stop_tasks: bool) -> None:

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import os
 import signal
+import tarfile
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from typing import Any
 
+import grpc
 import psutil
 import pytest
 
 from cloudless.agent.host_cleanup import CleanupResult, clean_up_host
 from cloudless.core.model import Probe, ProbeKind, RestartCondition, RestartPolicy
+from cloudless.rpc.v1.agent_wal_pb2 import ReceiveWalRequest
+from cloudless.rpc.v1.agent_wal_pb2_grpc import AgentWalServiceStub
 from cloudless.settings import read_agent_settings
 from tests.docker_engine import DockerDaemon, image_layer
 from tests.processes.agent_docker_fixtures import (
@@ -276,3 +282,37 @@ async def test_an_uninstall_removes_ended_containers_and_leaves_running_ones(
     left = await clean_up_host(read_agent_settings({f"CLOUDLESS_{name}": value for name, value in told.items()}))
     assert left == CleanupResult(running=("t1",))
     assert [row["Names"] for row in docker_daemon.containers()] == [["/cloudless-t1-1"]]
+
+
+def import_receiver_image(daemon: DockerDaemon) -> str:
+    """Return an image whose `pg_receivewal` runs until it is killed."""
+    layer, script = io.BytesIO(image_layer()), b"#!/bin/sh\nexec sleep 600\n"
+    with tarfile.open(fileobj=layer, mode="a") as archive:
+        program = tarfile.TarInfo("bin/pg_receivewal")
+        program.size, program.mode = len(script), 0o755
+        archive.addfile(program, io.BytesIO(script))
+    with closing(daemon.client()) as client:
+        client.import_image_from_data(layer.getvalue(), repository="cloudless-test/receiver", tag="1")
+    return "cloudless-test/receiver:1"
+
+
+@pytest.mark.parametrize("hangs", [False, True], ids=["responsive", "hung"])
+async def test_a_stopping_agent_does_not_wait_for_docker_to_remove_a_log_receiver(
+    agent: AgentProcess, pair: Pair, docker_daemon: DockerDaemon, hangs: bool
+) -> None:
+    request = ReceiveWalRequest(
+        stream={"id": "stream", "first_segment": f"{1:08}{1:016}", "segment_bytes": 16 << 20},
+        image={"namespace": "default", "image": {"reference": import_receiver_image(docker_daemon)}},
+    )
+    assign_all(pair)
+    start(agent, pair, docker_daemon)
+    await both_open(pair)
+    await until(lambda: "docker" in executors(pair))
+    async with grpc.aio.insecure_channel(primary_of(pair).stream.hello.info.address) as channel:
+        await AgentWalServiceStub(channel).ReceiveWal(request)
+    await until(lambda: running(docker_daemon))
+    with docker_daemon.runtime_frozen() if hangs else nullcontext():
+        assert await agent.end() == 0
+    assert agent.logged("cannot remove the container") == 0, "the agent waited until the removal timed out"
+    start(agent, pair, docker_daemon)
+    await until(lambda: not docker_daemon.containers())
