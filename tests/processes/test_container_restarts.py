@@ -1,15 +1,19 @@
-"""A task restarts in its previous container, on a real Docker engine."""
+"""A task restarts in its previous container, or passes its files on to a new one, on a real Docker engine."""
 
 import asyncio
+import re
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
+import requests
 
 from cloudless.adapters.docker import DockerExecutor
 from cloudless.adapters.docker.container_addresses import find_addresses
 from cloudless.adapters.docker.container_restarts import ContainerRestarts
-from cloudless.core.model import TaskSpec
+from cloudless.core.model import TaskSpec, Volume
 from cloudless.ports import StartRequest
 from tests.docker_engine import IMAGE
 from tests.processes.docker_executor_fixtures import Agent
@@ -118,4 +122,85 @@ async def test_on_a_full_disk_a_restart_keeps_the_files_and_a_copy_is_skipped(ag
     assert ((await agent.run(2, script)).exit_code, agent.warnings) == (2, [])
     assert (await agent.run(3, script, env={"CHANGED": "1"})).exit_code == 1
     (warning,) = agent.warnings
-    assert "(volumes are not affected): they take 3.1 MB" in warning
+    assert re.search(r"\(volumes are not affected\): they take 3\.[12] MB", warning)  # Docker may count directories.
+
+
+WRITER = """
+if [ -e /home/app/last ]; then
+  cd /home/app; stat -c '%n %F %a %u:%g %h' . file hard link pipe; cat link last /settings /data/row; ls /bin/vi; exit
+fi
+mkdir -p /home/app; cd /home/app; echo content >file; ln file hard; ln -s file link; mkfifo -m 600 pipe
+chown 7:8 . file; chmod 4750 file; chmod 700 .; rm /bin/vi; echo row >/data/row
+trap 'echo written at the exit >last; exit' TERM; echo ready; sleep 600 & wait
+"""
+IDLE = "trap exit TERM; echo ready; sleep 600 & wait"
+CREATE, START = "POST /containers/create?name=cloudless-t2-1", "POST /containers/cloudless-t2-1/start"
+UPLOAD = "PUT /containers/cloudless-t2-1/archive?path=/"
+
+
+async def replace_task(agent, monkeypatch, request, *, reboots=False):
+    """Replace task t1 with t2. Return the requests between the exit and the start, except for the JSON queries."""
+    await agent.executor.start(request)
+    await agent.until_printed("ready")
+    await agent.executor.stop("t1", 1, grace_s=30)
+    await agent.wait()
+    if reboots:
+        await agent.reboot()
+    sent, send = [], requests.Session.send
+
+    def record(session, prepared, **options):
+        path = re.sub("[0-9a-f]{64}", "OLD", unquote(re.sub(r"^/v[\d.]+", "", prepared.path_url)))
+        if path.startswith("/containers/"):
+            sent.append(f"{prepared.method} {path}")
+        return send(session, prepared, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(requests.Session, "send", record)
+        await agent.executor.start(replace(request, task_id="t2", inherits_from=("t2", "t1")))
+    return sent
+
+
+def build_request(script, **fields):
+    return StartRequest(task_id="t1", attempt=1, spec=TaskSpec(image=IMAGE, command=("sh", "-c", script), **fields))
+
+
+@pytest.mark.parametrize("reboots", [False, True], ids=["from-the-host", "through-docker"])
+async def test_a_successor_gets_every_file_up_to_the_exit_and_its_mounts_stay_intact(
+    agent, monkeypatch, tmp_path, reboots
+):
+    settings, data = tmp_path / "settings", tmp_path / "data"
+    settings.write_text("settings\n")
+    data.mkdir(mode=0o711)
+    mounts = [Volume(name=path.name, host_path=str(path), mount_path=f"/{path.name}") for path in (settings, data)]
+    log_size = len((agent.daemon.root / "dockerd.log").read_text())
+    request = build_request(WRITER, init=True, volumes=tuple(mounts))
+    sent = await replace_task(agent, monkeypatch, request, reboots=reboots)
+    await agent.wait("t2")
+    assert (await agent.text("t2")).splitlines() == [
+        ". directory 700 7:8 2",
+        "file regular file 4750 7:8 2",
+        "hard regular file 4750 7:8 2",
+        "link symbolic link 777 0:0 1",
+        "pipe fifo 600 0:0 1",
+        "content",
+        "written at the exit",
+        "settings",
+        "row",
+        "/bin/vi",
+    ]
+    assert (data.stat().st_mode & 0o777, agent.warnings) == (0o711, [])
+    assert [line for line in sent if "sbin" in line] == []
+    if not reboots:
+        assert sent == [CREATE, UPLOAD, START]
+        assert "Handler for" not in (agent.daemon.root / "dockerd.log").read_text()[log_size:]
+
+
+async def test_a_successor_without_files_to_keep_is_only_created_and_started(agent, monkeypatch, tmp_path):
+    claim = tmp_path / "claim"
+    claim.mkdir()
+    with closing(agent.daemon.client()) as client:
+        digest = client.inspect_image(IMAGE)["Id"]
+    monkeypatch.setattr(agent.executor, "_get_local_image", lambda spec: IMAGE)
+    volume = Volume(name="data", mount_path="/data", persistent=True, claim="data")
+    request = replace(build_request(IDLE, volumes=(volume,), image_digest=digest), volumes={"data": claim})
+    assert await replace_task(agent, monkeypatch, request) == [CREATE, START]

@@ -87,6 +87,7 @@ async def test_a_start_that_continues_after_the_fence_opens_no_connection(node, 
     start = APIClient.start
 
     def start_with_hung_runtime(client, container):
+        patch.undo()  # A rejected restart is followed by the start of a new container.
         with ThreadPoolExecutor(1) as pool, docker_daemon.runtime_frozen():
             response = pool.submit(start, client, container)
             assert not wait([response], timeout=1).done

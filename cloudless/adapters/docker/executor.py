@@ -215,6 +215,7 @@ class DockerExecutor:
                 raise TemporaryError(f"task {task_id} is still running")
             for row in rows:
                 await self._containers.remove(row_name(row), row["Id"], keep_volumes=row["State"] != "created")
+            self._containers.layers.forget(task_id)
             if self._id_files is not None:
                 await asyncio.to_thread(self._id_files.delete, task_id)
             if self._restarts is not None:

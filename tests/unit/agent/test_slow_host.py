@@ -10,7 +10,7 @@ from cloudless.adapters.docker.engine import EngineLimits
 from cloudless.adapters.docker.engine_errors import EngineUnavailableError
 from cloudless.adapters.docker.networks import LABEL_OWNER, Networks
 from cloudless.adapters.docker.start_prerequisites import resume_while_slow
-from cloudless.adapters.docker.storage.writable_layer import is_image_directory
+from cloudless.adapters.docker.storage.overlay_layer import OverlayLayer
 from cloudless.adapters.host import process_priority
 from tests.harness.virtual_time import virtually
 
@@ -54,8 +54,5 @@ def test_a_restart_skips_only_the_directories_that_equal_those_of_the_image(tmp_
         (tmp_path / layer / "file").write_text(layer)
     (tmp_path / "upper/run/app").chmod(0o1777)
     (tmp_path / "upper/new").mkdir()
-    container = {
-        "GraphDriver": {"Data": {"LowerDir": f"{tmp_path}/init:{tmp_path}/lower", "UpperDir": f"{tmp_path}/upper"}}
-    }
-    assert [path for path in ("/run", "/run/app", "/file", "/new") if is_image_directory(container, path)] == ["/run"]
-    assert not is_image_directory({}, "/run")
+    layer = OverlayLayer(f"{tmp_path}/upper", [f"{tmp_path}/init", f"{tmp_path}/lower"])
+    assert [path for path in ("/run", "/run/app", "/file", "/new") if layer.is_image_directory(path)] == ["/run"]

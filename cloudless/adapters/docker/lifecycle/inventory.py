@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -25,6 +25,7 @@ from cloudless.adapters.docker.container_state import (
 )
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError
+from cloudless.adapters.docker.storage.overlay_layer import OverlayLayers
 from cloudless.errors import TemporaryError
 
 ACTIVE_STATES = ("running", "paused", "restarting")
@@ -36,6 +37,7 @@ class ContainerInventory:
         self.engine = engine
         self.agent_id = agent_id
         self.restarts = restarts
+        self.layers = OverlayLayers()
         self.starting: dict[str, asyncio.Event] = {}
         self._abandoned: dict[str, None] = {}
 
@@ -57,6 +59,7 @@ class ContainerInventory:
         container = read_container(await self.inspect(name) or {}, time.time_ns() // 1_000_000)
         if container is None or container.owner != self.agent_id:
             return None
+        self.layers.record(container)
         return await self._correct_state(container)
 
     async def find_owned(self, name: str) -> Container | None:
@@ -74,21 +77,28 @@ class ContainerInventory:
                 f"container {name} exists but does not belong to this agent",
                 hint=f"remove the container with `docker rm -f {name}`",
             )
+        self.layers.record(container)
         return await self._correct_state(container)
 
     async def _correct_state(self, container: Container) -> Container:
         return await self.restarts.correct_state(container) if self.restarts is not None else container
 
-    async def list_rows(self, task_id: str = "", label: str = "") -> list[dict[str, Any]]:
+    async def list_rows(self, task_id: str = "", label: str = "", states: Sequence[str] = ()) -> list[dict[str, Any]]:
         task_labels = [f"{LABEL_TASK}={task_id}"] if task_id else []
         labels = [f"{LABEL_AGENT}={self.agent_id}", *task_labels, *([label] if label else [])]
-        rows = await self.engine.get("/containers/json", params={"all": 1, "filters": {"label": labels}})
+        filters = {"label": labels, "status": list(states)} if states else {"label": labels}
+        rows = await self.engine.get("/containers/json", params={"all": 1, "filters": filters})
         return [row for row in rows if LABEL_TASK in row["Labels"] and row["Labels"].get(LABEL_ATTEMPT, "").isdigit()]
+
+    async def list_live_rows(self, label: str) -> list[dict[str, Any]]:
+        """List at least the containers that run or may still start. Docker looks up the image of each listed row."""
+        return await self.list_rows(label=label, states=() if self._abandoned else ACTIVE_STATES)
 
     async def kill(self, row: dict[str, Any]) -> None:
         """Kill a container and keep its files. Docker responds after the exit. Raises EngineUnavailableError."""
         with suppress(EngineApiError):  # The container has exited in the meantime.
             await self.engine.call(lambda client: client.kill(row["Id"]), about=row_name(row))
+            await self.inspect(row["Id"])  # Unlike a listing, this waits until Docker has recorded the exit.
 
     async def remove(self, name: str, container_id: str = "", *, keep_volumes: bool = False) -> None:
         """Remove a container, even if it is running. Raises EngineUnavailableError or EngineApiError.

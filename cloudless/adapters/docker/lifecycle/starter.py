@@ -38,8 +38,9 @@ from cloudless.adapters.docker.networks import join_networks
 from cloudless.adapters.docker.running_container.container_id_files import ContainerIdFiles
 from cloudless.adapters.docker.storage.mount_points import create_mount_points
 from cloudless.adapters.docker.storage.mount_targets import resolve_mount_targets
-from cloudless.adapters.docker.storage.volume_initializer import create_volumes
-from cloudless.adapters.docker.storage.writable_layer import check_space, inherit_files
+from cloudless.adapters.docker.storage.overlay_layer import ChangedFiles, list_changed_files
+from cloudless.adapters.docker.storage.volume_initializer import EmptyClaims, create_volumes
+from cloudless.adapters.docker.storage.writable_layer import check_space, inherit_files, measure_layer
 from cloudless.adapters.docker.volume_drivers import check_named_volumes
 from cloudless.core.model import Instance
 from cloudless.errors import ExecutorUnavailable, TemporaryError
@@ -69,6 +70,7 @@ class ContainerStarter:
         self._monitor = monitor
         self._features = features
         self._host_paths = HostPaths(containers.engine)
+        self._empty_claims = EmptyClaims()
         self._disk_reserve_bytes = disk_reserve_bytes
         self._id_files = id_files
         self._gates = StartGates(id_files, self._host_paths) if id_files and id_files.is_in_memory else None
@@ -95,7 +97,7 @@ class ContainerStarter:
         await self._remove_earlier_attempts(request)
         await write_task_files(self._engine, request, self._agent_id)
         await self._require_unused(request)
-        await create_volumes(self._engine, request, self._agent_id)
+        await create_volumes(self._engine, request, self._agent_id, self._empty_claims)
         await create_mount_points(request, document)
         await self._features.adapt_to_host(request, document)
         await check_named_volumes(self._engine, request)
@@ -180,9 +182,13 @@ class ContainerStarter:
         rows = [_find_last_exited(await self._containers.list_rows(task_id)) for task_id in request.inherits_from]
         if (source := next(filter(None, rows), None)) is None:
             return
+        files = await self._list_changed_files(source, document)
+        if files is not None and not files.paths:
+            return
+        size_bytes = files.size_bytes if files is not None else await measure_layer(self._engine, source["Id"])
         data_dirs = (await self._features.describe()).data_dirs
-        shortage = await check_space(self._engine, source["Id"], data_dirs, self._disk_reserve_bytes)
-        if error := shortage or await self._copy_files(request, source["Id"], name, document):
+        shortage = await check_space(size_bytes, data_dirs, self._disk_reserve_bytes)
+        if error := shortage or await self._copy_files(request, source["Id"], name, document, files):
             warning = (
                 "cannot copy files from the previous container to the new container (volumes are not affected): "
                 f"{error}"
@@ -190,14 +196,24 @@ class ContainerStarter:
             logger.warning("task {task}: {}", warning, task=request.task_id)
             self._add_warning(request.task_id, warning)
 
-    async def _copy_files(self, request: StartRequest, source_id: str, name: str, document: dict[str, Any]) -> str:
+    async def _list_changed_files(self, source: dict[str, Any], document: dict[str, Any]) -> ChangedFiles | None:
+        """Return None if only the engine can read the files of the listed container `source`."""
+        layer = self._containers.layers.find(source["Labels"][LABEL_TASK], source["Id"])
+        if layer is None:
+            return None
+        targets = [mount["Target"] for mount in document["HostConfig"]["Mounts"]]
+        return await asyncio.to_thread(list_changed_files, layer, targets)
+
+    async def _copy_files(
+        self, request: StartRequest, source_id: str, name: str, document: dict[str, Any], files: ChangedFiles | None
+    ) -> str:
         """Return an error message, or "" on success. After an error, the container has only the files of its image."""
-        if not (error := await inherit_files(self._engine, source_id, name)):
+        if not (error := await inherit_files(self._engine, source_id, name, files)):
             return ""
         await self._containers.remove(name)
         if resolved := await resolve_mount_targets(self._engine, request, self._agent_id, document):
             await self._create(request, name, resolved)
-            if not (error := await inherit_files(self._engine, source_id, name)):
+            if not (error := await inherit_files(self._engine, source_id, name, files)):
                 return ""
             await self._containers.remove(name)
         await self._create(request, name, document)
@@ -265,7 +281,7 @@ class ContainerStarter:
         A container whose start was abandoned after an engine timeout may still start, so it is removed here.
         """
         for volume_id in exclusive_volumes(request):
-            for row in await self._containers.list_rows(label=LABEL_VOLUME + volume_id):
+            for row in await self._containers.list_live_rows(LABEL_VOLUME + volume_id):
                 other = row["Labels"][LABEL_TASK]
                 if other != request.task_id and self._containers.is_abandoned(row):
                     await self._containers.remove(row_name(row), row["Id"], keep_volumes=is_restarted(row))

@@ -16,8 +16,8 @@ import io
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -41,20 +41,52 @@ STAGING_DIRECTORY = "from-image"
 ArchiveHandler = Callable[[Iterable[bytes]], None]
 
 
-async def create_volumes(engine: Engine, request: StartRequest, agent_id: str) -> None:
+class EmptyClaims:
+    """Remembers the claims that an image has left empty, so that the next start needs no helper container.
+
+    An entry is valid while the claim's directory has the same inode, owner and mode. The methods block.
+    """
+
+    def __init__(self) -> None:
+        self._signatures: dict[tuple[Path, str], tuple[object, ...]] = {}
+
+    def record(self, request: StartRequest, mount_paths: Collection[str]) -> None:
+        if not (request.spec.image_digest or "@" in request.spec.image):  # A tag can move to another image.
+            return
+        for volume in request.spec.volumes:
+            if volume.claim and volume.mount_path in mount_paths:
+                path = request.volumes[volume.name]
+                with suppress(OSError):
+                    if _is_empty(path):
+                        self._signatures[path, volume.mount_path] = _read_signature(request, path)
+
+    def contains(self, request: StartRequest, path: Path, mount_path: str) -> bool:
+        return self._signatures.get((path, mount_path)) == _read_signature(request, path)
+
+
+def _read_signature(request: StartRequest, path: Path) -> tuple[object, ...]:
+    status = path.stat()
+    return request.spec.image, status.st_dev, status.st_ino, status.st_uid, status.st_gid, status.st_mode
+
+
+async def create_volumes(
+    engine: Engine, request: StartRequest, agent_id: str, empty_claims: EmptyClaims | None = None
+) -> None:
     """Create any missing persistent volumes for a task. Raises ExecutorError or OSError.
 
     Tasks that share a volume may do this concurrently. The first task to finish wins.
     """
-    missing = await asyncio.to_thread(_find_missing, request) if request.volumes else []
+    empty_claims = empty_claims or EmptyClaims()
+    missing = await asyncio.to_thread(_find_missing, request, empty_claims) if request.volumes else []
     if not missing:
         return
     async with helper_container(engine, request, agent_id) as name:
         for mount_path, handle_archive in missing:
             await _copy(engine, name, mount_path, handle_archive)
+    await asyncio.to_thread(empty_claims.record, request, [mount_path for mount_path, _ in missing])
 
 
-def _find_missing(request: StartRequest) -> list[tuple[str, ArchiveHandler]]:
+def _find_missing(request: StartRequest, empty_claims: EmptyClaims) -> list[tuple[str, ArchiveHandler]]:
     """Find the volumes that must be initialized with files from the image. Return the mount path and an archive handler
     for each volume.
 
@@ -66,7 +98,7 @@ def _find_missing(request: StartRequest) -> list[tuple[str, ArchiveHandler]]:
         if volume.claim:
             with _lock_directory(path.parent):
                 _move_staged_files(path)
-            if copies and _is_empty(path):
+            if copies and _is_empty(path) and not empty_claims.contains(request, path, volume.mount_path):
                 missing.append((volume.mount_path, partial(populate_claim, path)))
         elif not path.is_dir():
             if copies:

@@ -3,8 +3,9 @@
 Docker Compose restarts the same container, so files outside of volumes survive a restart. This copy is used
 where that is impossible (`container_restarts`), for example because the new container belongs to another task.
 
-The engine lists the changed paths; they are read and written as tar streams, and nothing is staged on disk.
-The engine has no way to delete a file in a container, so a file of the image that was deleted reappears.
+The files are read from the host if possible (`overlay_layer`), and otherwise through the engine. They are written as a
+tar stream, and nothing is staged on disk. The engine has no way to delete a file in a container, so a file of the image
+that was deleted reappears.
 """
 
 from __future__ import annotations
@@ -12,20 +13,18 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import os
 import posixpath
 import shutil
-import stat
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from cloudless.adapters.docker.engine import Engine
 from cloudless.adapters.docker.engine_errors import EngineApiError, EngineUnavailableError
 from cloudless.adapters.docker.response_stream import request_stream
+from cloudless.adapters.docker.storage.overlay_layer import CHUNK_BYTES, ChangedFiles, OverlayLayer, read_archive
 from cloudless.core.text.quantities import format_size
 
 ADDED, DELETED = 1, 2
@@ -34,24 +33,29 @@ SINGLE_READS_MAX = 50
 """
 SMALL_COPY_BYTES = 1 << 20
 """A copy up to this size may use the disk reserve."""
-CHUNK_BYTES = 1 << 20
 IDLE_TIMEOUT_S = 300.0
+INIT_PATH = "/sbin/docker-init"
+"""Docker mounts its init program here, but does not list that mount."""
 
 
-async def check_space(engine: Engine, source_id: str, data_dirs: Collection[Path], reserve_bytes: int) -> str:
-    """Return why a copy of a container's files does not fit, or "". Raises EngineUnavailableError.
+async def measure_layer(engine: Engine, container_id: str) -> int:
+    """Return the size of a container's files in bytes, or 0 if it is unknown. Raises EngineUnavailableError."""
+
+    def measure(client: Any) -> Iterator[int]:
+        with _request(client, "GET", f"{container_id}/json", size="1") as response:
+            yield response.json().get("SizeRw") or 0
+
+    with suppress(EngineApiError):
+        async with engine.stream(_Connection, lambda connection: measure(connection.client)) as sizes:
+            return sum([size async for size in sizes])
+    return 0
+
+
+async def check_space(size_bytes: int, data_dirs: Collection[Path], reserve_bytes: int) -> str:
+    """Return why a copy of a container's files does not fit, or "".
 
     The result is also "" if the sizes are unknown. A copy that fills the disk then fails and is removed.
     """
-
-    def measure(client: Any) -> Iterator[int]:
-        with _request(client, "GET", f"{source_id}/json", size="1") as response:
-            yield response.json().get("SizeRw") or 0
-
-    size_bytes = 0
-    with suppress(EngineApiError):
-        async with engine.stream(_Connection, lambda connection: measure(connection.client)) as sizes:
-            size_bytes = sum([size async for size in sizes])
     for directory in data_dirs:
         with suppress(OSError):  # A containerized agent may not see Docker's directories.
             usage = await asyncio.to_thread(shutil.disk_usage, directory)
@@ -63,21 +67,21 @@ async def check_space(engine: Engine, source_id: str, data_dirs: Collection[Path
     return ""
 
 
-async def inherit_files(engine: Engine, source_id: str, target_name: str) -> str:
+async def inherit_files(engine: Engine, source_id: str, target_name: str, files: ChangedFiles | None) -> str:
     """Copy the changed files of a stopped container into a new container. Return an error message, or "" on success.
 
-    The target must not have started yet. After a failure, it may contain some of the files. Raises
-    EngineUnavailableError if the engine is down.
+    Without `files`, the engine lists and reads them. The target must not have started yet. After a failure, it may
+    contain some of the files. Raises EngineUnavailableError if the engine is down.
     """
     import tarfile
 
-    source, target = [await engine.call(partial(_inspect, name), about=name) for name in (source_id, target_name)]
+    source, target = [await engine.get(f"/containers/{name}/json", about=name) for name in (source_id, target_name)]
     if source["Image"] != target["Image"]:
         return "the image has changed"
     try:
-        await _copy_changed_files(engine, source, target_name)
+        await _copy_changed_files(engine, source, target_name, files)
     except tarfile.TarError as error:
-        return f"Docker sent an invalid archive: {error}"
+        return f"the files are unreadable: {error}"
     except (EngineApiError, EngineUnavailableError) as error:
         if not await engine.probe():  # an engine that rejects an upload may simply close the connection
             raise
@@ -85,19 +89,12 @@ async def inherit_files(engine: Engine, source_id: str, target_name: str) -> str
     return ""
 
 
-def _inspect(container: str, client: Any) -> Any:
-    return client.inspect_container(container)
-
-
-async def _copy_changed_files(engine: Engine, source: Mapping[str, Any], target_name: str) -> None:
+async def _copy_changed_files(
+    engine: Engine, source: Mapping[str, Any], target_name: str, files: ChangedFiles | None
+) -> None:
     def copy(client: Any) -> Iterator[None]:
-        changes = {change["Path"]: change["Kind"] for change in _list_changes(client, source["Id"])}
-        mounts = [mount["Destination"] for mount in source.get("Mounts") or ()]
-        resolved = [path if path in changes else resolve_path(client, target_name, path) for path in mounts]
-        changed = select_changes(changes, resolved)
-        reads = [read for read in plan_reads(changed, resolved) if read[1] or not is_image_directory(source, read[0])]
-        if reads:
-            archive = _read_changes(client, source["Id"], changed, reads)
+        archive = read_archive(files) if files is not None else _request_archive(client, source, target_name)
+        if archive is not None:
             url = f"/containers/{target_name}/archive"
             request_stream(
                 client, "PUT", url, params={"path": "/"}, body=archive, idle_timeout_s=IDLE_TIMEOUT_S
@@ -108,6 +105,30 @@ async def _copy_changed_files(engine: Engine, source: Mapping[str, Any], target_
     async with engine.stream(_Connection, lambda connection: copy(connection.client)) as done:
         async for _ in done:
             pass
+
+
+def _request_archive(client: Any, source: Mapping[str, Any], target_name: str) -> Iterator[bytes] | None:
+    """Return the archive of a container's changed files as the engine reports them, or None if there are none."""
+    changes = {change["Path"]: change["Kind"] for change in _list_changes(client, source["Id"])}
+    mounts = [mount["Destination"] for mount in source.get("Mounts") or ()]
+    resolved = [path if path in changes else resolve_path(client, target_name, path) for path in mounts]
+    changed = select_changes(changes, resolved)
+    if source["HostConfig"].get("Init"):
+        changed = drop_init(changed)
+    reads = [read for read in plan_reads(changed, resolved) if read[1] or not _is_image_directory(source, read[0])]
+    return _read_changes(client, source["Id"], changed, reads) if reads else None
+
+
+def drop_init(changes: Mapping[str, int]) -> dict[str, int]:
+    """Remove the mount point of Docker's init program, and the parents that are listed only because of it."""
+    remaining = dict(changes)
+    for init_path in (INIT_PATH, f"/usr{INIT_PATH}", "/usr/bin/docker-init"):  # /sbin is often a symlink.
+        if remaining.pop(init_path, None) is None:
+            continue
+        for parent in _list_ancestors(init_path):
+            if not any(path.startswith(f"{parent}/") for path in remaining):
+                remaining.pop(parent, None)
+    return remaining
 
 
 def select_changes(changes: Mapping[str, int], mounts: Collection[str]) -> dict[str, int]:
@@ -138,18 +159,12 @@ def plan_reads(changed: Mapping[str, int], mounts: Collection[str]) -> Iterator[
             pending.extend(children[path])
 
 
-def is_image_directory(container: Mapping[str, Any], path: str) -> bool:
-    """Return whether a directory is known to have the owner and the mode that it has in the image.
-
-    Docker lists each parent of a change, and starts a process for each read. Only overlay2 reveals the layers.
-    """
+def _is_image_directory(container: Mapping[str, Any], path: str) -> bool:
+    """Docker lists each parent of a change, and starts a process for each read. Only overlay2 reveals the layers."""
     layers = (container.get("GraphDriver") or {}).get("Data") or {}
-    with suppress(OSError, KeyError, StopIteration):
-        originals = (layer + path for layer in layers["LowerDir"].split(":") if os.path.lexists(layer + path))
-        old, new = os.lstat(next(originals)), os.lstat(layers["UpperDir"] + path)
-        is_same = (old.st_mode, old.st_uid, old.st_gid) == (new.st_mode, new.st_uid, new.st_gid)
-        return is_same and stat.S_ISDIR(new.st_mode)
-    return False
+    if "UpperDir" not in layers or "LowerDir" not in layers:
+        return False
+    return OverlayLayer(layers["UpperDir"], layers["LowerDir"].split(":")).is_image_directory(path)
 
 
 class _Connection:
