@@ -84,6 +84,15 @@ def count_sockets(pid: int) -> dict[str, int]:
     return counts
 
 
+def count_accepted_connections(pid: int) -> int:
+    """Return how many incoming TCP connections a process's network namespace has had, or 0 if that is unknown."""
+    with suppress(OSError, ValueError):
+        lines = (_get_tables(pid) / "snmp").read_text(encoding="ascii").splitlines()
+        names, values = (line.split() for line in lines if line.startswith("Tcp:"))
+        return int(values[names.index("PassiveOpens")])
+    return 0
+
+
 def read_ephemeral_ports() -> range:
     """Return the host's ephemeral port range for outgoing connections."""
     lowest, highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii").split()

@@ -31,10 +31,12 @@ from cloudless.agent.network.gap_monitor import GapMonitor
 from cloudless.agent.network.local_service_map import LocalMap
 from cloudless.agent.network.service_map_applier import MapApplier
 from cloudless.core.network.map.local_task_endpoints import find_drain_s, find_request_wait_s
+from cloudless.core.network.map.service_map_entries import service_key
 from cloudless.core.tasks.state_machine_types import LocalTask
 
 SETTLE_S = 0.1
-"""The time allowed for a connection that was routed to the task at the last moment to arrive and be accepted."""
+"""The time allowed for a connection that was routed to the task at the last moment to arrive and be accepted. It is
+skipped for the last task behind a route, because visitors are already waiting and new connections already fail."""
 SHUTDOWN_SETTLE_S = 2.0
 """Replaces SETTLE_S when the host shuts down. It also lets short requests to a service address finish, which no proxy
 counts."""
@@ -128,7 +130,7 @@ class ConnectionDrain:
                 with self._await_current_revision() as revision:
                     await self._changes.until(lambda: self._propagated_revision >= revision)
                     await self._applier.wait_for(self._applier.parts, limit_s)
-                    await asyncio.sleep(SHUTDOWN_SETTLE_S if task.interrupted else SETTLE_S)
+                    await asyncio.sleep(self._choose_settle_s(task))
         except TimeoutError:
             logger.info(
                 "stopping task {task}: connection draining timed out after {:.1f} s; some nodes may still route "
@@ -138,6 +140,12 @@ class ConnectionDrain:
             )
             return False
         return True
+
+    def _choose_settle_s(self, task: LocalTask) -> float:
+        if task.interrupted:
+            return SHUTDOWN_SETTLE_S
+        service = self._local_map.assembly.get_built_service(service_key(task.desired.namespace, task.desired.workload))
+        return 0.0 if service is not None and service.routes and not service.backends else SETTLE_S
 
     async def _wait_for_requests(self, task: LocalTask, deadline_s: float) -> bool:
         await self._applier.wait_for(["proxy"], deadline_s - asyncio.get_running_loop().time())

@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import NamedTuple
 
 from cloudless.adapters.host.procfs import is_namespace_init
-from cloudless.adapters.nftables.listening_ports import find_listeners
+from cloudless.adapters.nftables.listening_ports import count_accepted_connections, find_listeners
 from cloudless.core.model import ExecutorKind, Port
 from cloudless.core.network.external_access.connection_failures import explain_connection_failure, list_server_ports
-from cloudless.core.tasks.probes import PORT_WATCH_MAX_S, PORT_WATCH_PERIOD_S
+from cloudless.core.tasks.probes import PORT_WATCH_MAX_S, choose_port_watch_period_s
 from cloudless.core.tasks.state_machine_types import LocalTask
 from cloudless.ports import Clock
 
 CONNECT_TIMEOUT_S = 1.0
+ARRIVED_CLOSE_WAIT_S = 0.02
+"""Applies if the agent sees that the connection has reached the container. Every start takes this much longer."""
 CLOSE_WAIT_S = 0.1
-"""Applies if the agent sees the listening socket. Every start of a container takes this much longer."""
+"""Applies if the agent sees only the listening socket."""
 UNCONFIRMED_CLOSE_WAIT_S = 2.0
 """Applies if the agent sees no listening socket, because Docker's proxy can be slow to close on a busy host."""
 _SSH_PORT = 22
@@ -44,7 +47,8 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     in_container = _has_own_network(task)
     listening, on_loopback = await asyncio.to_thread(_list_tcp_ports, task.pid if in_container else None)
     close_wait_s = CLOSE_WAIT_S if number in listening else UNCONFIRMED_CLOSE_WAIT_S
-    if await accepts_connection(host, host_port, close_wait_s if in_container else 0.0):
+    has_arrived = _watch_arrival(task.pid, number) if in_container else None
+    if await accepts_connection(host, host_port, close_wait_s if in_container else 0.0, has_arrived):
         return None
     message, hint = explain_connection_failure(
         port, number, in_container=in_container, listening=listening, on_loopback=on_loopback
@@ -52,6 +56,12 @@ async def check_port(host: str, task: LocalTask, port: Port) -> PortFailure | No
     other_ports = {*listening, *list_server_ports(on_loopback)} - {_SSH_PORT}
     elsewhere = number in on_loopback or (in_container and bool(other_ports))
     return PortFailure(message, hint, elsewhere and number not in listening)
+
+
+def _watch_arrival(pid: int, port: int) -> Callable[[], bool]:
+    """Return a blocking test of whether a container listens on a port, and has accepted a connection since now."""
+    accepted_count = count_accepted_connections(pid)
+    return lambda: count_accepted_connections(pid) > accepted_count and port in _list_tcp_ports(pid)[0]
 
 
 class PortWatch:
@@ -66,8 +76,12 @@ class PortWatch:
     async def wait(self, host: str, until_s: float) -> None:
         """Return at `until_s`, or as soon as the task has opened another port."""
         end_s = min(until_s, self._task.attempt_started_s + PORT_WATCH_MAX_S)
-        while self._has_unopened_ports() and self._clock.monotonic_s() + PORT_WATCH_PERIOD_S < end_s:
-            await self._clock.sleep(PORT_WATCH_PERIOD_S)
+        while self._has_unopened_ports():
+            now_s = self._clock.monotonic_s()
+            period_s = choose_port_watch_period_s(now_s - self._task.attempt_started_s)
+            if now_s + period_s >= end_s:
+                break
+            await self._clock.sleep(period_s)
             if opened := await self._find_new_ports(host):
                 self._open_ports |= opened
                 self.opened_s = self._clock.monotonic_s()
@@ -104,16 +118,30 @@ def _has_own_network(task: LocalTask) -> bool:
     return task.desired.spec.executor is ExecutorKind.DOCKER and not task.desired.spec.container.host_network
 
 
-async def accepts_connection(host: str, port: int, close_wait_s: float) -> bool:
+async def accepts_connection(
+    host: str, port: int, close_wait_s: float, has_arrived: Callable[[], bool] | None = None
+) -> bool:
+    """Return whether a connection stays open for `close_wait_s`. The wait is shorter if `has_arrived` returns true."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(host, port)
-        with closing(writer), suppress(TimeoutError):
-            async with asyncio.timeout(close_wait_s):
-                return not close_wait_s or bool(await reader.read(1))
+        with closing(writer):
+            if has_arrived is not None:
+                if (data := await _read_first_byte(reader, ARRIVED_CLOSE_WAIT_S)) is not None:
+                    return bool(data)
+                if await asyncio.to_thread(has_arrived):
+                    return True
+            return not close_wait_s or await _read_first_byte(reader, close_wait_s) != b""
     except OSError:
         return False
-    return True
+
+
+async def _read_first_byte(reader: asyncio.StreamReader, timeout_s: float) -> bytes | None:
+    """Return no bytes if the connection is closed, and None if it stays silent."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            return await reader.read(1)
+    return None
 
 
 def _list_tcp_ports(container_pid: int | None) -> tuple[set[int], set[int]]:

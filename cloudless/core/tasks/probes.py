@@ -30,7 +30,8 @@ from cloudless.core.tasks.state_machine_types import LocalTask, ProbePurpose
 STARTUP_PERIOD_MIN_S = 1.0
 STARTUP_PERIOD_FRACTION = 0.1
 """While a program is starting, it is probed again after this fraction of the time since it started."""
-PORT_WATCH_PERIOD_S = 0.1
+PORT_WATCH_PERIOD_MIN_S = 0.02
+PORT_WATCH_PERIOD_MAX_S = 0.1
 PORT_WATCH_MAX_S = 120.0
 """How long after its start a task's ports are watched. A task that never becomes ready then costs only its probes."""
 OPEN_PORT_PERIOD_MIN_S = 0.2
@@ -147,3 +148,8 @@ def next_try_s(
         startup_period_s = max(STARTUP_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION)
         period_s = min(period_s, startup_period_s, max(OPEN_PORT_PERIOD_MIN_S, listening_s))
     return max(due_s + period_s, now_s)
+
+
+def choose_port_watch_period_s(starting_s: float) -> float:
+    """Return the time until the next look at the ports of a program that started `starting_s` seconds ago."""
+    return min(PORT_WATCH_PERIOD_MAX_S, max(PORT_WATCH_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION))

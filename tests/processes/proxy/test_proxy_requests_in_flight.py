@@ -7,6 +7,7 @@ import pytest
 
 from cloudless.adapters.caddy.process import find_process
 from cloudless.adapters.caddy.versions import TESTED_VERSION
+from tests.processes.proxy.hold_fixtures import web
 from tests.processes.proxy.rig import HOST, route, service
 from tests.waiting import DEADLINE_S, until
 
@@ -74,3 +75,21 @@ async def test_at_a_shutdown_the_proxy_closes_its_ports_and_finishes_its_request
         assert (await request).status == events.status == 200
         await closing
     assert (node.pid, node.told.http_port, node.told.proxy_fault) == (None, 0, "")
+
+
+async def test_the_last_task_of_a_held_route_is_drained_without_waiting_for_caddys_cache(node, monkeypatch):
+    task = await node.start_task()
+    await node.apply(web([task]))
+    await node.until_served()
+    request = await start_slow_request(node)
+    monkeypatch.setattr("cloudless.agent.network.proxy.proxy.UPSTREAM_EXPIRY_S", 3600)
+    async with asyncio.timeout(DEADLINE_S):
+        await node.apply(web([]))
+    assert node.proxy.requests.busy_task_ids == {f"web-{task}"}
+    held = asyncio.create_task(node.ask("http://app.test/"))
+    await until(node.proxy.count_held_requests)
+    node.finish_slow.set()
+    assert (await request).seen["port"] == task
+    successor = await node.start_task()
+    await node.apply(web([successor]))
+    assert (await held).seen["port"] == successor

@@ -1,5 +1,6 @@
 """The agent checks required ports, and reports a readiness probe that has used up its retries."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -94,3 +95,34 @@ async def test_a_connection_that_the_docker_proxy_closes_fails(monkeypatch, exte
         failure = await port_checks.check_port("127.0.0.1", task, Port(name="http", container_port=3000))
     assert failure.message.endswith(ending)
     assert failure.listens_elsewhere is elsewhere
+
+
+@pytest.mark.parametrize(("arrivals", "is_accepted"), [(1, True), (0, False)])
+async def test_only_a_connection_that_has_not_reached_the_container_is_watched_for_long(
+    monkeypatch, arrivals, is_accepted
+):
+    """The proxy closes the connection only after the agent has looked for its arrival."""
+
+    def count_connections(pid):
+        if connections:
+            loop.call_soon_threadsafe(connections[0].close)
+        return 5 + arrivals * len(connections)
+
+    loop, connections = asyncio.get_running_loop(), []
+    monkeypatch.setattr(port_checks, "_list_tcp_ports", lambda pid: ({3000}, set()))
+    monkeypatch.setattr(port_checks, "count_accepted_connections", count_connections)
+    monkeypatch.setattr(port_checks, "CLOSE_WAIT_S", 3600)
+    async with await asyncio.start_server(lambda _, writer: connections.append(writer), "127.0.0.1", 0) as proxy:
+        ports = {"http": proxy.sockets[0].getsockname()[1]}
+        task = LocalTask(desired=build_task(executor=ExecutorKind.DOCKER), ports=ports)
+        monkeypatch.setattr(port_checks, "_read_first_byte", _read_after(connections))
+        failure = await port_checks.check_port("127.0.0.1", task, Port(name="http", container_port=3000))
+    assert (failure is None) is is_accepted
+
+
+def _read_after(connections, read=port_checks._read_first_byte):
+    async def read_once_accepted(reader, timeout_s):
+        await until(lambda: connections)
+        return await read(reader, timeout_s)
+
+    return read_once_accepted

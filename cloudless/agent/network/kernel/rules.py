@@ -297,7 +297,7 @@ class KernelRules:
                     current := (signature, self._fault, self._list_local_ports(), members, replace(self._footprint))
                 ) != previous:
                     # A scan would delay the writes for a task that is being replaced, and thus extend its downtime.
-                    is_busy = any(task.state in _CHANGING_STATES for task in self._tasks.values())
+                    is_busy = any(map(_is_changing, self._tasks.values()))
                     delays = delays + 1 if is_busy and delays < _SCAN_DELAYS_MAX else 0
                     previous = None if delays else current
                     await self._write(rescan=not delays)
@@ -388,3 +388,7 @@ class KernelRules:
 
     async def _run_in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+
+
+def _is_changing(task: LocalTask) -> bool:
+    return task.state in _CHANGING_STATES or (task.state is TaskState.RUNNING and not task.ready)

@@ -55,7 +55,7 @@ from cloudless.core.network.proxy.plan_changes import (
     map_renamed_upstreams,
 )
 from cloudless.core.network.proxy.request_log import find_unlogged_routes
-from cloudless.core.network.proxy.reverse_proxy_handlers import UPSTREAM_EXPIRY_S
+from cloudless.core.network.proxy.reverse_proxy_handlers import MARKER_DELAY_S, UPSTREAM_EXPIRY_S
 from cloudless.core.network.proxy.served_routes import (
     Item,
     ServedRoute,
@@ -289,9 +289,15 @@ class Proxy:
         held, before = self._holder.holds.held, self._open_upstreams
         self._open_upstreams = {name: tasks for name, tasks in self._upstreams.items() if name not in held}
         if has_lost_tasks(before, self._open_upstreams):
-            await asyncio.sleep(UPSTREAM_EXPIRY_S)
+            await asyncio.sleep(self._measure_expiry_s(before))
         if any(self._supervisor.ports):
             await self.requests.update(chain(*before.values()), chain(*self._open_upstreams.values()))
+
+    def _measure_expiry_s(self, before: dict[str, list[MappedTask]]) -> float:
+        """Return how long Caddy may still use removed tasks. It checks the markers before its cache of tasks."""
+        marked = self._holder.holds.held & self._writer.written.get(UNREADY, {}).keys()
+        unmarked = {name: tasks for name, tasks in before.items() if name not in marked}
+        return UPSTREAM_EXPIRY_S if has_lost_tasks(unmarked, self._open_upstreams) else MARKER_DELAY_S
 
     async def _reconcile(self) -> str:
         if self._close_limit_s is not None:

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from loguru import logger
 
@@ -53,6 +53,7 @@ class RequestHolder:
         self._unready: Collection[str] = ()
         self._released = Counter[str]()
         self._has_work = asyncio.Event()
+        self._has_changed = asyncio.Event()
         self._postponed_since_s: float | None = None
 
     async def prepare(self, *, has_gaps: bool) -> None:
@@ -79,6 +80,7 @@ class RequestHolder:
         finally:
             self._forget_ended_gaps()
             self._has_work.set()
+            self._has_changed.set()
 
     def list_markers(self, closed_upstreams: Collection[str]) -> dict[str, str]:
         return name_markers(self.holds.held.union(self._renamed).difference(closed_upstreams), self.holds.expired)
@@ -116,15 +118,25 @@ class RequestHolder:
         try:
             while True:
                 await self._has_work.wait()
+                self._has_changed.clear()
                 await self._reject_abandoned_requests()
                 self._advance()
                 if not self._waiting and not self.holds.held and not self._ending:
                     self._has_work.clear()
-                await asyncio.sleep(TICK_S)
+                await self._wait_for_tick()
         finally:
             self._stop_listening()
             for request in list(self._waiting):
                 request.disconnect()  # Caddy asks the next agent.
+
+    async def _wait_for_tick(self) -> None:
+        """The first request continues as soon as its gap ends. Only the following requests need the full tick."""
+        if self._released:
+            await asyncio.sleep(TICK_S)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(TICK_S):
+                await self._has_changed.wait()
 
     def _update_holds(self) -> None:
         gaps, now_s = {} if self._has_bind_error else self._gaps, time.monotonic()

@@ -51,6 +51,8 @@ _REFRESH_MS = 150
 _STALE_MS = 50
 UPSTREAM_EXPIRY_S = (_REFRESH_MS + 2 * _STALE_MS) / 1000
 """Time after which Caddy stops using a task that the name server no longer returns, even if one lookup fails."""
+MARKER_DELAY_S = 0.03
+"""The time for a request that has just passed the markers of its upstream to be counted as in flight."""
 
 _UPSTREAM = "{http.vars.upstream}"
 _REPEATABLE = {"method": ["GET", "HEAD"], "header": {"Upgrade": None}}

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cloudless.agent.network import connection_drain
 from cloudless.agent.network.proxy.request_tracker import RequestTracker
 from cloudless.core import keys
 from cloudless.core.model import Desired, Route, ServicePort, ServiceSpec, TaskState
@@ -77,6 +78,22 @@ async def test_only_the_last_task_behind_a_published_port_is_not_drained(publish
         task = local("t1", desired=desired("t1", desired=Desired.STOPPED), state=TaskState.STOPPING)
         own.network.after_step(task)
         assert await measure_stop(cluster, own, far, 9, task) == pytest.approx(waits_s, abs=0.3)
+
+
+@pytest.mark.parametrize(("has_other_task", "waits_s"), [(False, 0), (True, 2)])
+@virtually
+async def test_the_last_task_behind_a_route_does_not_wait_for_late_connections(monkeypatch, has_other_task, waits_s):
+    monkeypatch.setattr(connection_drain, "SETTLE_S", 2)
+    async with serving("0.15") as (cluster, sessions), Node().following(sessions) as own:
+        service = ServiceSpec(ports=(ServicePort(name="http"),), routes=(Route(hosts=("a.test",), port="http"),))
+        await cluster.add_workload(build_workload(ports=PORTS, service=service))
+        if has_other_task:
+            await cluster.put(keys.task_desired("t2"), desired("t2", slot=1))
+            await cluster.put(keys.task_observed("t2"), observed("t2"))
+        await CLOCK.sleep(1)
+        task = local("t1", desired=desired("t1", desired=Desired.STOPPED), state=TaskState.STOPPING)
+        own.network.after_step(task)
+        assert await measure_stop(cluster, own, own, 0, task) == pytest.approx(waits_s, abs=0.3)
 
 
 @virtually
