@@ -6,7 +6,7 @@ import heapq
 import itertools
 import queue
 import threading
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import copy_context
 from typing import NamedTuple
@@ -16,13 +16,15 @@ from cloudless.client.operations.tasks.logs import LineSplitter, LogLine, read_l
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.progress import report
 from cloudless.client.transport.cancellation import Canceled, CancelScope, on_cancel, raise_if_canceled
-from cloudless.client.transport.concurrency import CONCURRENT_CALLS_MAX, start_in_thread
+from cloudless.client.transport.concurrency import start_in_thread
 from cloudless.client.transport.rpc_catalog import GET_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import AgentUnreachable, CloudlessError
 from cloudless.rpc.v1.workload_pb2 import GetTaskRequest, ReadLogsRequest, ReadLogsResponse, Task
 
 QUEUE_SIZE_MAX = 256
+READ_AHEAD_TASKS_MAX = 32
+"""Half of the log streams that one node accepts."""
 
 
 class ServiceOutput(NamedTuple):
@@ -50,15 +52,19 @@ def read_service_logs(
     lines are yielded as they arrive. Errors are reported immediately, but are raised only after all output.
     """
     scope, failures = CancelScope(), []
-    past = _list_past_runs(client, requests.values())
+    tasks = _map_tasks(client, list(requests.values()))
     readers = [
-        _bind_to_scope(_read_lines(client, service, request, past.get(request.workload, set()), with_slots), scope)
+        _bind_to_scope(_read_lines(client, service, request, tasks[request.workload], with_slots), scope)
         for service, request in requests.items()
     ]
-    readers[1:CONCURRENT_CALLS_MAX] = map(_read_ahead, readers[1:CONCURRENT_CALLS_MAX])
-    follows = any(request.follow for request in requests.values())
-    items = _merge(readers, scope) if follows else itertools.chain(*readers)
-    if any(request.history for request in requests.values()):
+    has_history = any(request.history for request in requests.values())
+    if has_history:
+        readers = list(map(_read_ahead, readers))
+    if any(request.follow for request in requests.values()):
+        items = _merge(readers, scope)
+    else:
+        items = _read_in_turn(readers, [len(tasks[request.workload]) for request in requests.values()])
+    if has_history:
         histories = (itertools.takewhile(lambda item: item is not _END_OF_HISTORY, reader) for reader in readers)
         items = itertools.chain(heapq.merge(*histories, key=lambda item: item.at_ms), items)
     try:
@@ -83,6 +89,19 @@ def _bind_to_scope(reader: Iterator[_Item], scope: CancelScope) -> Iterator[_Ite
     with scope.activate():
         context = copy_context()
     return iter(lambda: context.run(next, reader), None)
+
+
+def _read_in_turn(readers: Sequence[Iterator[_Item]], task_counts: Sequence[int]) -> Iterator[_Item]:
+    """Yield the items of one reader after another, and open as many streams together as the nodes accept."""
+    batch: list[Iterator[_Item]] = []
+    open_count = 0
+    for reader, task_count in zip(readers, task_counts, strict=True):
+        if open_count + task_count > READ_AHEAD_TASKS_MAX:
+            yield from itertools.chain(*batch)
+            batch, open_count = [], 0
+        batch.append(_read_ahead(reader))
+        open_count += task_count
+    yield from itertools.chain(*batch)
 
 
 def _read_ahead(reader: Iterator[_Item]) -> Iterator[_Item]:
@@ -125,10 +144,11 @@ def _merge(readers: list[Iterator[_Item]], scope: CancelScope) -> Iterator[_Item
 
 
 def _read_lines(
-    client: Client, service: str, request: ReadLogsRequest, past: set[str], with_slots: bool
+    client: Client, service: str, request: ReadLogsRequest, tasks: Sequence[Task], with_slots: bool
 ) -> Iterator[_Item]:
     splitter = LineSplitter()
     slots: dict[str, int | None] = {}
+    past = _list_past_runs(tasks) if request.tail_lines >= 0 else set()
     try:
         for chunk in filter(None, read_logs(client, request, f"service {service}: ")):
             # The tasks that the server omits are the oldest ones.
@@ -151,18 +171,19 @@ def _read_lines(
         yield _Item(ServiceOutput(service, slots[line.task_id], [line]))
 
 
-def _list_past_runs(client: Client, requests: Iterable[ReadLogsRequest]) -> dict[str, set[str]]:
-    """Return the IDs of the terminated tasks that have been replaced by a newer task, by workload.
+def _map_tasks(client: Client, requests: Sequence[ReadLogsRequest]) -> dict[str, list[Task]]:
+    """Return the tasks of each workload, oldest first. A log history does not depend on them."""
+    tasks = [] if all(request.history for request in requests) else list_tasks(client, requests[0].namespace)
+    names = (request.workload for request in requests)
+    return {name: [task for task in tasks if task.desired.workload == name] for name in names}
+
+
+def _list_past_runs(tasks: Sequence[Task]) -> set[str]:
+    """Return the IDs of the terminated tasks that have been replaced by a newer task.
 
     `--tail` shows only the most recent run of each replica.
     """
-    tailed = [request for request in requests if request.tail_lines >= 0 and not request.history]
-    tasks = list_tasks(client, tailed[0].namespace) if tailed else []
-    return {request.workload: _select_past_runs(tasks, request.workload) for request in tailed}
-
-
-def _select_past_runs(tasks: Iterable[Task], workload: str) -> set[str]:
-    started = [task for task in tasks if task.desired.workload == workload and task.observed.started_at_ms]
+    started = [task for task in tasks if task.observed.started_at_ms]
     last = {task.desired.slot: task.desired.id for task in started}
     return {task.desired.id for task in started if task.state in TERMINAL_STATES} - set(last.values())
 

@@ -2062,7 +2062,7 @@ class ReadLogsResponse(_message.Message):
     attempt: _builtins.int
     """The attempt that wrote the chunk. It is set only if the request has `history`."""
     slot: _builtins.int
-    """The slot of the task. It is set only if the request has `history`."""
+    """The slot of the task. A 0.14 coordinator sets it only if the request has `history`."""
     notice: _builtins.str
     """Explains why some of the requested history is missing. A message with a notice has no data."""
     history_complete: _builtins.bool

@@ -21,6 +21,7 @@ from cloudless.agent.state.journal import Journal
 from cloudless.agent.tasks.components import TaskComponents
 from cloudless.agent.tasks.report_buffer import ReportBuffer
 from cloudless.agent.tasks.runner import TaskRunner
+from cloudless.coordinator.api.logs import handlers
 from cloudless.coordinator.api.logs.handlers import QUEUE_LENGTH_MAX, LogHandlers
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState
 from cloudless.core.orchestration import plan_workload
@@ -32,7 +33,7 @@ from cloudless.settings import AgentSettings
 from tests.harness.builders import TestCluster, build_workload
 from tests.harness.fake_executor import FakeExecutor, FakeMachine
 from tests.unit.agent.logs_fixtures import Access
-from tests.waiting import DEADLINE_S, until
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 SERVICE = pb.DESCRIPTOR.services_by_name["WorkloadService"]
 NEVER = RestartPolicy(condition=RestartCondition.NEVER)
@@ -122,6 +123,21 @@ async def test_all_output_of_an_exited_task_reaches_a_slow_reader(world: World, 
     found = first + await parts_of(call)
     assert b"".join(data for _, data in found) == b"".join(f"line {n}\n".encode() for n in range(lines))
     await until(lambda: not world.access.replica.listeners)
+
+
+async def test_a_followed_task_ends_its_stream_without_waiting_for_a_reselection(
+    world: World, monkeypatch: Any
+) -> None:
+    monkeypatch.setattr(handlers, "RESELECT_INTERVAL_S", NEVER_S)
+    (task,) = await world.run(command=("print", "line", "1"), restart_policy=NEVER)
+    world.report(task, TaskState.RUNNING)
+    call = world.stub.ReadLogs(pb.ReadLogsRequest(task_id=task, tail_lines=-1, follow=True))
+    part = await call.read()
+    assert (part.data, part.HasField("slot")) == (b"line 0\n", True)
+    world.report(task, TaskState.RUNNING)
+    await until(lambda: not any(other.get_name() == f"logs-{task}" for other in asyncio.all_tasks()))
+    world.report(task, TaskState.COMPLETED)
+    assert await parts_of(call) == []
 
 
 async def test_who_follows_is_given_the_tasks_that_come_later(world: World) -> None:

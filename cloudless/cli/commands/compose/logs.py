@@ -100,8 +100,7 @@ def logs(services: tuple[str, ...], no_log_prefix: bool, line_count: str, **log_
             query = _select_requests(client, services, filters)
             return print_requests(current(), client, query, times, tail=log_params["tail"], follow=log_params["follow"])
         with reuse_reads():
-            later_reads = [] if log_params["tail"] == _ALL_LINES else [list_tasks]
-            deployed = read_project(client, get_project_selection(), *later_reads)
+            deployed = read_project(client, get_project_selection(), list_tasks)
             requests = {
                 service: build_request(times, namespace=deployed.namespace, workload=workload.record.name, **log_params)
                 for service, workload in deployed.select(services).items()

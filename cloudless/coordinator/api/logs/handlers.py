@@ -154,6 +154,8 @@ class _LogStream:
 
     def on_applied(self, applied: Applied) -> None:
         self._changed.set()
+        if self._target.task_id and not self._readers and self._queue.empty() and not self._expects_output():
+            self._queue.put_nowait(None)  # `compose run` waits for the end of the stream.
 
     async def read_history(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:
         """Yield the existing output, and record where `run` has to continue."""
@@ -307,7 +309,13 @@ class _LogStream:
             async for chunk in call:
                 self._read_attempts[task_id] = max(self._read_attempts[task_id], chunk.attempt)
                 self._last_received_s[task_id] = now_s()
-                part = pb.ReadLogsResponse(task_id=task_id, stream=chunk.stream, data=chunk.data, at_ms=chunk.at_ms)
+                part = pb.ReadLogsResponse(
+                    task_id=task_id,
+                    stream=chunk.stream,
+                    data=chunk.data,
+                    at_ms=chunk.at_ms,
+                    slot=source.task.desired.slot,
+                )
                 await self._put(task_id, part)
 
     async def _continue_history(self, source: LogSource) -> None:

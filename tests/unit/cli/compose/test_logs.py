@@ -1,12 +1,16 @@
 """Which runs of a job `compose logs` prints, and in which order it prints a log history."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from cloudless.client.compose import logs
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.compose.projects import hold, service
 from tests.unit.cli.log_history_fixtures import END, START, chunk
+from tests.waiting import wait_until
 
 
 @pytest.mark.parametrize(("words", "shown"), [(("--tail", "2"), ["other", "new"]), ((), ["old", "other", "new"])])
@@ -25,6 +29,22 @@ def test_the_last_lines_come_from_the_last_attempt_of_each_replica(coordinator, 
     coordinator.answer(rpc_catalog.LIST_TASKS, workload_pb2.ListTasksResponse(tasks=tasks))
     coordinator.answer(rpc_catalog.READ_LOGS, parts)
     assert run(coordinator, "compose", "-p", "shop", "logs", "--no-log-prefix", *words).stdout.split() == shown
+
+
+def test_streams_are_opened_ahead_only_for_as_many_tasks_as_a_node_accepts():
+    names, opened = ["a", "b", "c"], []
+    tasks = [{"desired": {"workload": name}} for name in names * (logs.READ_AHEAD_TASKS_MAX // 2)]
+
+    def stream(method, request):
+        opened.append(request.workload)
+        yield workload_pb2.ReadLogsResponse(task_id=request.workload, stream="stdout", data=b"line\n")
+
+    client = Mock(call=Mock(return_value=workload_pb2.ListTasksResponse(tasks=tasks)), stream=stream)
+    outputs = logs.read_service_logs(client, {name: workload_pb2.ReadLogsRequest(workload=name) for name in names})
+    assert next(outputs).service == "a"
+    wait_until(lambda: sorted(opened) == ["a", "b"])
+    assert (next(outputs).service, len(opened)) == ("b", 2)
+    assert [output.service for output in outputs] == ["c"]
 
 
 @pytest.mark.parametrize("options", [[], ["--follow"], ["--tail", "5"]])
