@@ -217,4 +217,4 @@ def run() -> NoReturn:
     # Hide library log messages that are not useful in a terminal. Coordinators and agents set their own log level.
     os.environ.setdefault("LOGURU_LEVEL", "WARNING")
     name = os.path.basename(sys.argv[0]).removesuffix(".py").replace("main", "cloudless") or "cloudless"
-    cli.main(prog_name=name)
+    cli.main(prog_name=name, obj=Options(owns_process=True))

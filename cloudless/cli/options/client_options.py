@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @dataclass(kw_only=True)
 class Options(ConnectionSettings):
-    """The values of the global options for one CLI invocation."""
+    """The values of the global options for one CLI invocation. `owns_process` is false if a program embeds it."""
 
     output: str = "table"
     consistency: str = ""
@@ -23,6 +23,7 @@ class Options(ConnectionSettings):
     namespace_source: NamespaceSource = NamespaceSource.CONTEXT
     color: bool = True
     verbose: bool = False
+    owns_process: bool = False
 
     @property
     def namespace_option(self) -> str:

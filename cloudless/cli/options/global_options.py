@@ -12,6 +12,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from cloudless.cli.lazy_imports import enable_lazy_imports
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.help import ExpertOption, TieredHelpCommand
 from cloudless.cli.options.name_completion import CONTEXT, NAMESPACE
@@ -33,6 +34,8 @@ def current() -> Options:
 def connect_early() -> None:
     """Start the TCP and TLS handshakes, so that they overlap with the command's imports. Call this before them."""
     options = current()
+    if options.owns_process:
+        enable_lazy_imports()
     options.prepare_client()
     click.get_current_context().call_on_close(options.close_prepared_client)
 

@@ -11,7 +11,6 @@ from cloudless.client.api.volumes import Volume, to_volume
 from cloudless.client.operations.backups.volumes import backups, restores
 from cloudless.client.operations.backups.volumes.backup_rows import BackupRow, list_backup_rows
 from cloudless.client.operations.volumes.volume_paths import build_new_name
-from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
 from cloudless.client.progress import warn
 from cloudless.core.text.backup_labels import split_time, to_microseconds
 from cloudless.errors import FieldViolation, InvalidSpec
@@ -114,6 +113,8 @@ class Backups(SessionBound):
             RolloutFailed: The data was restored, but a workload has failed or keeps crashing.
             WaitTimeout: The restore has not finished after `timeout`, or a workload is not ready. Both continue.
         """
+        from cloudless.client.operations.volumes.workload_readiness import wait_for_workloads
+
         selection = _parse_selection(backup_id, at, new_name) | {"node_id": node_id, "only": only, "again": again}
         with self._session.operation() as client:
             namespace, name = self._session.resolve_volume(client, name, namespace)

@@ -29,6 +29,7 @@ from cloudless.client.identity.namespace_source import NamespaceSource
 from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.queries import find_running_task
 from cloudless.client.operations.timeouts import UP_TIMEOUT_S
+from cloudless.client.transport.read_cache import reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import FieldViolation, InvalidSpec
 
@@ -109,7 +110,7 @@ class Compose(SessionBound):
 
         selection = ServiceSelection(services=_to_names("services", services), build=build, bind_mounts=bind_mounts)
         options = UpOptions(timeout_s=timeout, recreate=recreate, remove_orphans=remove_orphans, assume_yes=assume_yes)
-        with self._session.operation() as client:
+        with self._session.operation() as client, reuse_reads():
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             choice.update_secrets = update_secrets
             choice.accepted_risks = parse_kinds(_to_names("accept", accept))
@@ -146,7 +147,7 @@ class Compose(SessionBound):
         from cloudless.client.compose.placement.service_nodes import predict_placements
 
         selection = ServiceSelection(services=_to_names("services", services), build=build, bind_mounts=bind_mounts)
-        with self._session.operation() as client:
+        with self._session.operation() as client, reuse_reads():
             choice = self._select_files(files, name, namespace, profiles, variables, ignore, same_project)
             choice.is_read_only = True
             invocation, prepared = prepare_deployment(client, choice, selection, Hooks())
@@ -295,7 +296,6 @@ class Compose(SessionBound):
         """
         from cloudless.client.compose.deployed_project import list_tasks
         from cloudless.client.compose.status import list_statuses, read_project
-        from cloudless.client.transport.read_cache import reuse_reads
 
         with self._session.operation() as client, reuse_reads():
             choice = replace(self._select_deployed(name, namespace), is_read_only=True)

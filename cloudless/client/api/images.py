@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from cloudless.client.api.session import SessionBound
-from cloudless.client.operations.artifacts import artifact_push, image_push, stored_artifacts
 from cloudless.client.progress import report_step
 from cloudless.core.confirmation import build_unconfirmed_error
 from cloudless.rpc.v1 import artifact_pb2
+
+if TYPE_CHECKING:  # The artifact operations load the model, which would double the time of `connect`.
+    from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +38,8 @@ class Images(SessionBound):
 
     def list(self, *, namespace: str | None = None) -> tuple[Image, ...]:
         """Return the pushed images."""
+        from cloudless.client.operations.artifacts import stored_artifacts
+
         with self._session.operation() as client:
             images = stored_artifacts.list_artifacts(client, "image", self._session.select_namespace(namespace))
         return tuple(map(_to_image, images))
@@ -45,6 +50,8 @@ class Images(SessionBound):
         Raises:
             NotFound: The local Docker daemon does not have the image.
         """
+        from cloudless.client.operations.artifacts import artifact_push, image_push
+
         with self._session.operation() as client:
             namespace = self._session.select_object_namespace(namespace)
             with report_step(f"pushing image {image}"):
@@ -62,6 +69,8 @@ class Images(SessionBound):
             NotFound: The image does not exist.
             Conflict: A workload uses the image, or a backup needs it and `force` is not set.
         """
+        from cloudless.client.operations.artifacts import stored_artifacts
+
         with self._session.operation() as client:
             namespace = self._session.select_object_namespace(namespace)
             if not force and (backups := stored_artifacts.list_dependent_backups(client, namespace, image)):
@@ -70,7 +79,7 @@ class Images(SessionBound):
             stored_artifacts.delete_artifact(client, "image", namespace, image)
 
 
-def _to_image(image: artifact_pb2.Artifact | artifact_push.PushedArtifact) -> Image:
+def _to_image(image: artifact_pb2.Artifact | PushedArtifact) -> Image:
     return Image(
         namespace=image.namespace,
         name=image.name,

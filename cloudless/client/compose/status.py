@@ -135,8 +135,8 @@ def list_addresses(exposure: Exposure, tasks: Iterable[Task]) -> tuple[str, ...]
 
 def read_addresses(client: Client, result: ApplyResult) -> tuple[str, ...]:
     """Return the external addresses of a service that `up` has deployed."""
-    running = (task for task in list_tasks(client, result.namespace, result.name) if task.state == "RUNNING")
-    return list_addresses(result.exposure, running)
+    tasks = (task for task in list_tasks(client, result.namespace) if task.desired.workload == result.name)
+    return list_addresses(result.exposure, (task for task in tasks if task.state == "RUNNING"))
 
 
 def _read_status(client: Client, workload: Workload, all_tasks: Sequence[Task]) -> ServiceStatus:

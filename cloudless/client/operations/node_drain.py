@@ -20,7 +20,6 @@ from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import EXPLAIN_WORKLOAD, LIST_TASKS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
-from cloudless.core.model.node_condition import RUNTIME_FAILURES
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, UserError, WaitTimeout
 from cloudless.rpc.v1.node_pb2 import Node
@@ -162,6 +161,8 @@ def _stop_if_blocked(client: Client, node_id: str, causes: WaitCauses) -> None:
 
 def _only_docker_is_awaited(client: Client, node: Node) -> bool:
     """Return whether all remaining tasks of a node were asked to stop, but cannot stop because Docker has failed."""
+    from cloudless.core.model.node_condition import RUNTIME_FAILURES  # Loading the model would slow down `connect`.
+
     if node.phase == "OFFLINE" or not any(condition.kind in RUNTIME_FAILURES for condition in node.info.conditions):
         return False
     live = [task for task in _list_tasks(client, node.id) if task.state not in TERMINAL_STATES]

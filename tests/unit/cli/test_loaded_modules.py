@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import re
+import subprocess
 import sys
 import typing
 from functools import partial
@@ -37,6 +38,8 @@ SERVER_CODE = {
 }  # fmt: skip
 HEAVY_LIBRARIES = {"acme", "aiohttp", "apprise", "authlib", "boto3", "dns", "docker", "opentelemetry", "oras"}
 CONNECTION_LIBRARIES = {"cryptography", "google.protobuf", "grpc"}
+MODEL = "cloudless.core.model"
+"""Creating the classes of the model takes about as long as the rest of `ps`."""
 
 RUN_ALL = """
 import json, os, sys
@@ -129,6 +132,36 @@ async def test_help_and_the_completion_of_commands_load_no_connection_library(ru
 async def test_everyday_commands_and_the_completion_of_names_load_no_server_code_and_no_heavy_library(run_all):
     loaded = await run_all([*EVERYDAY, "workload get "])
     assert select_modules(loaded, SERVER_CODE | HEAVY_LIBRARIES) == {}
+
+
+@pytest.mark.extended
+async def test_the_quick_commands_do_not_load_the_model(run_all):
+    loaded = await run_all(["ps -p shop", "status"])
+    assert select_modules(loaded, {MODEL}) == {}
+
+
+@pytest.mark.extended
+def test_the_library_and_the_other_quick_commands_do_not_import_the_model():
+    modules = (
+        "client.api.exports", "cli.compose.logs", "client.compose.project_loader", "cli.interaction.exec",
+        "client.compose.identity.project_name_conflicts", "client.compose.service_tasks.copy_selection",
+        "client.operations.file_copy.transfer", "cli.output.volume_backup_views",
+        "client.operations.backups.volumes.backups",
+    )  # fmt: skip
+    imports = "".join(f"import cloudless.{module}\n" for module in modules)
+    subprocess.run([sys.executable, "-c", f"{imports}import sys\nassert {MODEL!r} not in sys.modules"], check=True)
+
+
+def test_lazy_imports_defer_our_modules_but_not_the_dependencies_of_messages():
+    program = """
+import sys
+from cloudless.cli.lazy_imports import enable_lazy_imports
+enable_lazy_imports()
+import cloudless.client.compose.observation as observation
+assert observation.__name__ and ("cloudless.core.model" in sys.modules) == (sys.version_info < (3, 15))
+assert observation.Workload().record.name == ""
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_each_method_loads_the_messages_that_its_annotation_names():
