@@ -6,6 +6,7 @@ import shlex
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from cloudless.cli.options.global_options import current
 from cloudless.cli.options.unsupported_options import is_given
@@ -16,10 +17,19 @@ from cloudless.client.compose.releases.memory_kills import read_kills
 from cloudless.client.operations.backups.volumes.backups import list_backups
 from cloudless.client.operations.backups.volumes.targets import list_targets
 from cloudless.client.operations.monitoring.notifications import list_destinations
+from cloudless.client.operations.network.maintenance import warn_about_maintenance
+from cloudless.client.transport.read_cache import prefetch
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError, Denied
 from cloudless.rpc.v1.objects_pb2 import RELEASE_STATUS_HEALTHY
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
+
+
+def prefetch_closing_lines(client: Client, namespace: str, *, with_next_steps: bool) -> None:
+    reads = [partial(read, client, namespace) for read in (list_backups, warn_about_maintenance)]
+    if with_next_steps:
+        reads += [partial(list_targets, client), partial(list_destinations, client)]
+    prefetch(*reads)
 
 
 def describe_next_steps(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
@@ -18,10 +19,11 @@ from cloudless.client.compose.project_resources import list_outdated, read_value
 from cloudless.client.compose.releases.restore_points import report_planned_point
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.compose.safeguards.deployment_confirmation import explain_conflicts, report_effects
-from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
+from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts, prefetch_risk_facts
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.start_first_advice import suggest_start_first
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.read_cache import prefetch_meanwhile
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import list_missing_external_values, strip_missing_references
 from cloudless.core.compose.plan.manifests import Manifest
@@ -49,13 +51,17 @@ def dry_run_deployment(
     desired = replace(prepared.desired, remove_orphans=remove_orphans)
     facts = collect_facts(invocation.client, prepared, desired, list(conversion.manifests))
     _report_violations(list_violations(facts))
-    values, secrets = check_values(invocation.client, prepared, read_values(conversion.prerequisites))
+    values = read_values(conversion.prerequisites)
     orphans = list_orphans(prepared.desired, prepared.cluster.observed) if remove_orphans else []
     placeholders = build_placeholders(orphans)
-    with explain_conflicts(invocation.client, prepared, facts):
+    with (
+        prefetch_risk_facts(invocation.client, prepared, values),
+        explain_conflicts(invocation.client, prepared, facts),
+    ):
         port_steps, planned, port_conflict = plan_with_free_ports(
             invocation.client, prepared.conversion, strip_missing_references(conversion, inventory) | placeholders
         )
+    values, secrets = check_values(invocation.client, prepared, values)
     planned = [workload for workload in planned if workload.name not in placeholders]
     if invocation.hooks.offers_takeover:
         announce_takeover(invocation.client, prepared)
@@ -82,9 +88,14 @@ def dry_run_deployment(
     _set_action(
         prepared.conversion, planned, plan_up(prepared.desired, prepared.cluster.observed, updated=updated), MAY_CHANGE
     )
-    suggest_start_first(invocation.client, invocation.namespace, planned)
+    reports = []
     if not port_conflict and any(workload.action != "unchanged" for workload in planned):
-        report_planned_point(invocation.client, _build_point_request(prepared, placeholders, differences))
+        request = _build_point_request(prepared, placeholders, differences)
+        reports.append(partial(report_planned_point, invocation.client, request))
+    with prefetch_meanwhile(*reports):
+        suggest_start_first(invocation.client, invocation.namespace, planned)
+    for show_report in reports:
+        show_report()
     return (
         [
             *port_steps,

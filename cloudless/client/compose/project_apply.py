@@ -8,20 +8,23 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from cloudless.client.compose.conversion_notes import warn_about_services
+from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.manifest_apply import Manifests, apply_project
 from cloudless.client.compose.observation import read_observed_project
-from cloudless.client.compose.project_resources import Values, list_outdated, store_values
-from cloudless.client.compose.releases.history import suggest_rollback
+from cloudless.client.compose.project_resources import Values, list_outdated, list_stored, store_values
+from cloudless.client.compose.releases.history import list_releases, suggest_rollback
 from cloudless.client.compose.releases.release_wait import ReleaseWait
 from cloudless.client.compose.releases.uploads import to_messages, upload_again, upload_values
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.service_startup import execute_restarts, report_reruns, run_services
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.read_cache import bypass_cache, prefetch_meanwhile
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
@@ -112,13 +115,18 @@ def apply_submission(invocation: Invocation, submission: Submission) -> AppliedP
 
 def wait_for_services(client: Client, applied: AppliedProject, timeout_s: float) -> None:
     """Wait until the services are running. Raises WaitTimeout, or RolloutFailed after any automatic rollback."""
-    namespace = applied.observed.namespace
-    wait = ReleaseWait(client, namespace, applied.release, timeout_s)
-    if wait.is_monitored():
-        wait.run(applied.observed, applied.plan)
-        return
+    wait = ReleaseWait(client, applied.observed.namespace, applied.release, timeout_s)
+    is_monitored = wait.is_monitored()
+    with bypass_cache():
+        if is_monitored:
+            wait.run(applied.observed, applied.plan)
+        else:
+            _wait_unmonitored(client, applied, wait, timeout_s)
+
+
+def _wait_unmonitored(client: Client, applied: AppliedProject, wait: ReleaseWait, timeout_s: float) -> None:
     try:
-        with suggest_rollback(client, namespace):
+        with suggest_rollback(client, applied.observed.namespace):
             run_services(client, applied.observed, applied.plan, timeout_s, wait.lacks_point)
     except RolloutFailed:
         if not wait.lacks_point():
@@ -147,12 +155,15 @@ def _apply_with_startup(client: Client, submission: Submission) -> AppliedProjec
     """Send the manifests, the restarts and the starts in one request. The cluster then needs no further requests."""
     desired, cluster = submission.desired, submission.prepared.cluster
     namespace, services = cluster.namespace, desired.conversion.manifests
-    before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
     new_values = upload_values(client, namespace, submission.values)
+    uploads = [*to_messages(submission.uploads), *new_values]
+    kinds = {kind for kind, _ in submission.values}
+    stored_reads = (partial(list_stored, client, namespace, kind) for kind in kinds)
+    with prefetch_meanwhile(partial(list_workloads, client, namespace), *stored_reads):
+        preview = _preview(client, submission, uploads)
+    before = read_observed_project(client, namespace)  # A job may have exited while the images were being built.
     outdated = list_outdated(client, namespace, submission.values) | _list_users(before, new_values)
     applies = plan_apply(desired, before, outdated)
-    uploads = [*to_messages(submission.uploads), *new_values]
-    preview = _preview(client, submission, uploads)
     updated = list_updated(cluster.observed, before)
     updated.update(service for service, result in zip(services, preview, strict=True) if result.starts_rollout)
     created = services.keys() - before.services.keys()
@@ -170,7 +181,8 @@ def _apply_with_startup(client: Client, submission: Submission) -> AppliedProjec
         reruns = (step.service for step in plan.restarts if step.reason is RestartReason.EXITED)
         report_reruns(service for service in reruns if service not in plan.renewed)
         _report_release(response)
-        current = read_observed_project(client, namespace)
+        with prefetch_meanwhile(partial(list_releases, client, namespace)):
+            current = read_observed_project(client, namespace)
     return AppliedProject(results=results, release=response.release, observed=current, plan=replace(plan, starts=()))
 
 

@@ -29,6 +29,7 @@ from cloudless.client.operations.artifacts.artifact_push import (
 )
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.progress import report, report_step, warn
+from cloudless.client.transport.read_cache import forget_reads
 from cloudless.client.transport.rpc_catalog import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
@@ -136,6 +137,7 @@ def push_folders(
                     raise build_unavailable_error(folder) from error
             report_push_warnings(pushed)
             uploads.append(pushed)
+        forget_reads()  # Reading a large folder takes a while.
     return uploads
 
 
@@ -166,6 +168,7 @@ def build_images(
         tags = [f"--tag={name}" for name in dict.fromkeys(names) if name != names[0]]
         command = (*arguments, *tags, *options, dashes, context)
         docker_cli.build(services, command, group[0].dockerfile, variables, hooks.build_output_fd)
+        forget_reads()
         images += names
     return list(dict.fromkeys(images))
 
@@ -183,7 +186,7 @@ def _detect_origins(conversion: Conversion, inventory: Inventory) -> dict[str, I
 def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Collection[str]) -> list[str]:
     """Return the images to push without a build: local-only images, and identical copies of unavailable images."""
     unavailable = filter(inventory.is_image_unavailable, _list_unpulled(conversion))
-    identical = (image for image in unavailable if image not in built and _has_local_copy(image, inventory))
+    identical = (image for image in unavailable if image not in built and has_local_copy(image, inventory))
     origins = _detect_origins(conversion, inventory)
     for image in (image for image, origin in origins.items() if origin is ImageOrigin.UNKNOWN):
         warn(
@@ -194,7 +197,8 @@ def list_images_to_push(conversion: Conversion, inventory: Inventory, built: Col
     return list(dict.fromkeys((*local, *identical)))
 
 
-def _has_local_copy(image: str, inventory: Inventory) -> bool:
+def has_local_copy(image: str, inventory: Inventory) -> bool:
+    """Return whether the local image is the newest pushed version."""
     details = docker_cli.find_image(image)
     return details is not None and inventory.is_pushed_version(image, details["Id"])
 

@@ -22,7 +22,7 @@ from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.inventory import Inventory
-from cloudless.core.compose.plan.manifests import Manifest
+from cloudless.core.compose.plan.manifests import Manifest, list_values
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
 from cloudless.errors import ImageMissing
 from cloudless.rpc.v1.workload_pb2 import (
@@ -105,6 +105,9 @@ def resolve_images(
         *(build.image for build in conversion.prerequisites.builds.values()),
         *list_local_images(conversion, inventory),
     ]
+    images = {manifest["spec"].get("image") for manifest in manifests}
+    if pull == "policy" and images.union(list_values(manifests, "preDeploy", "image")).issubset(pushed):
+        return ResolveImagesResponse()
     request = ResolveImagesRequest(
         manifest=dump_manifests(manifests), pull=pull, skipped_images=pushed, dry_run=dry_run, pending=pending
     )

@@ -178,7 +178,9 @@ class _StartupTracker:
 
     def poll(self) -> tuple[bool, None, Mapping[str, str]]:
         self._start_round()
-        missing = {name: self._advance(name) for name in self.list_pending()}
+        generations = {name: self._goals[name].awaited if name in self._goals else 0 for name in self.list_pending()}
+        responses = self.watch.read_all(generations)
+        missing = {name: self._advance(name, response) for name, response in responses.items()}
         self._fail_crashing_services()
         pending = self.list_pending()
         self._stop_if_blocked(pending)
@@ -232,14 +234,12 @@ class _StartupTracker:
                 self.failed[name] = self.crashing.pop(name)
                 report(f"{self.service_of[name]} failed")
 
-    def _advance(self, name: str) -> str:
+    def _advance(self, name: str, response: GetRolloutResponse) -> str:
         """Start a stopped workload if its dependencies are ready, or check the rollout of a workload that has already
         been started. Return a description of what the workload is still waiting for.
 
         Return "" once the workload is ready, has completed or has failed.
         """
-        generation = self._goals[name].awaited if name in self._goals else 0
-        response = self.watch.read(name, generation)
         workload, is_first_poll = response.workload, name not in self._seen
         self._seen[name] = workload
         self._responses[name] = response

@@ -7,6 +7,8 @@
     apply     remove orphans, take over from Docker, push the writable folders, and create the release
     wait      follow the services until they are running, or until the release has been rolled back
 
+Each phase prefetches its reads, so that it takes few round trips (`transport.read_cache`).
+
 Each phase returns a new value for the next, and changes none of its inputs. The planner (`core.compose.plan.up`) bases
 each step on the current cluster state, so `up` is idempotent and can be repeated after any interruption.
 """
@@ -20,10 +22,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
-from cloudless.client.compose.deployed_project import list_image_volume_copies, list_volumes, read_deployed_project
+from cloudless.client.compose.deployed_project import (
+    list_image_volume_copies,
+    list_tasks,
+    list_volumes,
+    list_workloads,
+    read_deployed_project,
+)
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.identity.deployment_record import save_record, save_switch_to_copies
+from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.migration.stored_record import was_handed_back
 from cloudless.client.compose.migration.takeover.choice import decide_takeover
 from cloudless.client.compose.migration.takeover.hostnames import restore_hostnames
@@ -41,14 +50,22 @@ from cloudless.client.compose.project_apply import (
 )
 from cloudless.client.compose.project_resources import Values, read_values
 from cloudless.client.compose.releases.data_upgrades import upgrade_data
+from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.releases.images import select_images
 from cloudless.client.compose.releases.memory_kills import warn_about_kills
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.rollback import roll_back_failure
-from cloudless.client.compose.releases.uploads import build_project, store_new_values, upload_folders, upload_images
+from cloudless.client.compose.releases.uploads import (
+    BuiltProject,
+    build_project,
+    store_new_values,
+    upload_folders,
+    upload_images,
+)
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
+from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.compose.safeguards.deployment_confirmation import (
     confirm_built_databases,
     confirm_risks,
@@ -56,12 +73,13 @@ from cloudless.client.compose.safeguards.deployment_confirmation import (
     require_no_violation,
 )
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
-from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
+from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts, prefetch_risk_facts
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
 from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, prefetch_meanwhile, reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -119,22 +137,11 @@ def deploy_project(invocation: Invocation, prepared: PreparedProject, options: U
 
     Return the apply result of each service, including the addresses at which the service is reachable.
     """
-    review = _review(invocation, prepared, options)
-    submission = _upload(invocation, review, options)
-    release = 0
-    try:
-        with _apply(invocation, review, submission, options) as applied:
-            release = applied.release
-            _wait(invocation, review, applied, options)
-    except RolloutFailed as failure:
-        if options.rollback_on_failure:
-            roll_back_failure(invocation.client, invocation.namespace, release, failure, options.timeout_s)
-        warn_about_kills(invocation.client, invocation.namespace, release)
-        raise
-    except WaitTimeout:
-        warn_about_kills(invocation.client, invocation.namespace, release)
-        raise
-    return _finish(invocation.client, submission.prepared, applied, options)
+    with reuse_reads():
+        review = _review(invocation, prepared, options)
+        submission = _upload(invocation, review, options)
+        applied = _release(invocation, review, submission, options)
+        return _finish(invocation.client, submission.prepared, applied, options)
 
 
 def _review(invocation: Invocation, prepared: PreparedProject, options: UpOptions) -> _Review:
@@ -152,7 +159,7 @@ def _review(invocation: Invocation, prepared: PreparedProject, options: UpOption
 
     facts = collect_facts(client, prepared, desired, list(desired.conversion.manifests))
     require_no_violation(facts)
-    with explain_conflicts(client, prepared, facts):
+    with prefetch_risk_facts(client, prepared, values), explain_conflicts(client, prepared, facts):
         dry_run = check_deployment(invocation, prepared, orphans, may_ask=not options.assume_yes)
     values, secrets = check_values(client, prepared, values)
 
@@ -188,6 +195,7 @@ def _upload(invocation: Invocation, review: _Review, options: UpOptions) -> Subm
     store_new_values(client, prepared.cluster, review.values)  # A rejected value is reported before the build.
     with build_project(invocation, prepared, partial(predict_image_nodes, client, prepared)) as built:
         prepared = built.prepared
+        _refresh_reads(client, built)
         confirm_built_databases(invocation, prepared, review.facts, review.renewed)
         reviewed_release = review_concurrent_releases(invocation, prepared, prepared.newest_release)
         uploads = upload_images(invocation, built, pending=True)
@@ -204,6 +212,39 @@ def _upload(invocation: Invocation, review: _Review, options: UpOptions) -> Subm
         reviewed_release=reviewed_release,
         is_undone_on_exit=review.copies_local_data,
     )
+
+
+def _refresh_reads(client: Client, built: BuiltProject) -> None:
+    """The project may have changed during the questions and the builds."""
+    prepared = built.prepared
+    forget_reads()
+    prefetch(
+        *(partial(read, client, prepared.namespace) for read in (list_releases, list_workloads, read_record)),
+        *(() if prepared.preview else (partial(check_databases, client, prepared, is_built=True),)),
+        *built.list_reads(),
+    )
+
+
+def _release(invocation: Invocation, review: _Review, submission: Submission, options: UpOptions) -> AppliedProject:
+    """Apply and wait. A migration of data sends every read, because it takes slow local steps between its checks."""
+    moves_data = review.takeover is not None or options.upgrade_data or review.renewed
+    release = 0
+    try:
+        with (
+            bypass_cache() if moves_data else nullcontext(),
+            _apply(invocation, review, submission, options) as applied,
+        ):
+            release = applied.release
+            _wait(invocation, review, applied, options)
+    except RolloutFailed as failure:
+        if options.rollback_on_failure:
+            roll_back_failure(invocation.client, invocation.namespace, release, failure, options.timeout_s)
+        warn_about_kills(invocation.client, invocation.namespace, release)
+        raise
+    except WaitTimeout:
+        warn_about_kills(invocation.client, invocation.namespace, release)
+        raise
+    return applied
 
 
 @contextmanager
@@ -254,8 +295,11 @@ def _finish(
     save_switch_to_copies(client, prepared)
     results = copy.deepcopy(dict(applied.results))
     exposed = [result for result in results.values() if result.HasField("exposure")]
+    reads = (list_workloads, list_tasks, list_volumes, list_releases)
     with report_interruption():
-        wait_for_network(client, prepared.namespace, (result.name for result in exposed))
+        with prefetch_meanwhile(*(partial(read, client, prepared.namespace) for read in reads)):
+            wait_for_network(client, prepared.namespace, (result.name for result in exposed))
+        prefetch(*(partial(wait_exposed, client, result, timeout_s=0) for result in exposed))
         for result in exposed:
             result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
     warn_about_services({service: result.exposure.faults for service, result in results.items()})

@@ -1,8 +1,8 @@
 """Let the steps of one operation share their reads, and send those reads concurrently.
 
-Inside `reuse_reads`, a client sends each read once, and repeats its response or error for identical requests. A write,
-a stream or a `cancellation.sleep` clears the cache, so an operation reads its own writes, and polling works as usual.
-Call `forget_reads` after any other slow step.
+Inside `reuse_reads`, a client sends each read once, and repeats its response or error for identical requests. A change
+or a `cancellation.sleep` clears the cache, so an operation reads its own writes, and polling works as usual. Call
+`forget_reads` after any other slow step.
 
 `prefetch` runs the functions that will read, at the same time. The steps themselves stay sequential, so their checks,
 messages and errors keep their order. A missing prefetch costs a round trip, and never changes a result.
@@ -19,7 +19,7 @@ from copy import deepcopy
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from cloudless.client.progress import reporting_to
-from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.concurrency import map_concurrently, start_in_thread
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ A = TypeVar("A")
 
 _WHO_AM_I = "IdentityService/WhoAmI"
 """The caller does not change during an operation, so this response is never forgotten."""
-_READS_WITHOUT_OPTIONS = frozenset({"GetStatus", "WhoAmI", "CheckDatabases", "SearchVolumes"})
+_READS_WITHOUT_OPTIONS = frozenset({"GetStatus", "WhoAmI", "CheckDatabases", "SearchVolumes", "PlanRestorePoint"})
 
 
 class _Read(NamedTuple):
@@ -52,11 +52,29 @@ def reuse_reads() -> AbstractContextManager[None]:
     return _use_cache(_cache.get() or _ReadCache())
 
 
+@contextmanager
+def bypass_cache() -> Iterator[None]:
+    """Send every read of the `with` block, and clear the cache afterward."""
+    try:
+        with _use_cache(None):
+            yield
+    finally:
+        forget_reads()
+
+
 def prefetch(*functions: Callable[[], object]) -> None:
     """Run functions that only read. Their results, errors and messages are discarded."""
     if _cache.get() is not None:
         with reporting_to(None):
             map_concurrently(_call_quietly, functions)
+
+
+@contextmanager
+def prefetch_meanwhile(*functions: Callable[[], object]) -> Iterator[None]:
+    """Prefetch during the `with` block. If the block fails, its error does not wait for the functions."""
+    pending = start_in_thread(prefetch, *functions)
+    yield
+    pending.result()
 
 
 def forget_reads(before_revision: int | None = None) -> None:
@@ -76,7 +94,7 @@ def send_once(client: object, method: Method[Any, Any], request: Any, send: Call
     cache = _cache.get()
     if cache is None:
         return send()
-    if not _is_read(method, request):
+    if not is_read(method, request):
         try:
             return send()
         finally:
@@ -94,6 +112,12 @@ def send_once(client: object, method: Method[Any, Any], request: Any, send: Call
     return deepcopy(response.result())
 
 
+def is_read(method: Method[Any, Any], request: Any) -> bool:
+    if getattr(request, "dry_run", False) or method.name.partition("/")[2] in _READS_WITHOUT_OPTIONS:
+        return True
+    return "read" in request.DESCRIPTOR.fields_by_name and not method.has_side_effects
+
+
 @contextmanager
 def _use_cache(cache: _ReadCache | None) -> Iterator[None]:
     token = _cache.set(cache)
@@ -106,12 +130,6 @@ def _use_cache(cache: _ReadCache | None) -> Iterator[None]:
 def _call_quietly(function: Callable[[], object]) -> None:
     with suppress(CloudlessError):
         function()
-
-
-def _is_read(method: Method[Any, Any], request: Any) -> bool:
-    if getattr(request, "dry_run", False) or method.name.partition("/")[2] in _READS_WITHOUT_OPTIONS:
-        return True
-    return "read" in request.DESCRIPTOR.fields_by_name and not method.has_side_effects
 
 
 def _get_revision(response: Future[Any]) -> int:

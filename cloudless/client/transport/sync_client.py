@@ -26,7 +26,7 @@ from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.level_guard import LevelGuard
-from cloudless.client.transport.read_cache import forget_reads, send_once
+from cloudless.client.transport.read_cache import forget_reads, is_read, send_once
 from cloudless.client.transport.rpc_catalog import GET_STATUS, Method
 from cloudless.core.cluster.seeds.grpc_address_metadata import COORDINATORS_KEY
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR
@@ -220,7 +220,8 @@ class Client:
                 self._wait_before_retry(failure, attempts)
             finally:
                 call.cancel()
-                forget_reads()
+                if not is_read(method, request):
+                    forget_reads()
 
     def duplex(self, method: Method[Q, A], open_requests: Callable[[], Iterator[Q]]) -> Iterator[A]:
         """Yield the responses of a bidirectional streaming RPC.

@@ -150,13 +150,19 @@ def dry_run_up(params: Mapping[str, Any]) -> None:
 
 def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mapping[str, ApplyResult]:
     """Deploy the project with the options of `up`, and print the result."""
-    from cloudless.cli.compose.next_steps import describe_new_backups, describe_next_steps, read_announced_volumes
+    from cloudless.cli.compose.next_steps import (
+        describe_new_backups,
+        describe_next_steps,
+        prefetch_closing_lines,
+        read_announced_volumes,
+    )
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.placement.service_nodes import read_placements
     from cloudless.client.compose.releases.previews import open_preview
     from cloudless.client.compose.up import UpOptions, deploy_project
     from cloudless.client.operations.network.maintenance import warn_about_maintenance
+    from cloudless.client.transport.read_cache import bypass_cache, reuse_reads
 
     up_options = UpOptions(
         timeout_s=params["wait_timeout"],
@@ -175,14 +181,16 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         raise click.UsageError("--at requires --preview NAME and --with-data")
     if choice.preview and (params["take_over"] or params["bind_mounts"]):
         raise click.UsageError("--preview cannot be combined with --take-over or --bind-mounts")
-    with current().client() as client:
+    with current().client() as client, reuse_reads():
         if choice.preview:
-            open_preview(
-                client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"], at_ms=at_ms
-            )
+            with bypass_cache():
+                open_preview(
+                    client, choice, params["services"], up_options.timeout_s, with_data=params["with_data"], at_ms=at_ms
+                )
         invocation, prepared = prepare_deployment(client, choice, _select_services(params), TerminalHooks())
         announced = read_announced_volumes(client, prepared)
         results = deploy_project(invocation, prepared, up_options)
+        prefetch_closing_lines(client, prepared.namespace, with_next_steps=with_next_steps)
         addresses = _show_results(client, results, read_placements(client, prepared))
         click.echo(invocation.stopwatch.summarize(), err=True)
         if with_next_steps:
@@ -279,8 +287,9 @@ def show_plan(params: Mapping[str, Any]) -> bool:
     from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.dry_run import dry_run_deployment
     from cloudless.client.compose.placement.service_nodes import predict_placements
+    from cloudless.client.transport.read_cache import reuse_reads
 
-    with current().client() as client:
+    with current().client() as client, reuse_reads():
         invocation, prepared = prepare_deployment(
             client, get_project_selection(), _select_services(params), TerminalHooks()
         )

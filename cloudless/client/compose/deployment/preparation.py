@@ -12,7 +12,6 @@ from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.identity.git_checkout import add_commit
-from cloudless.client.compose.identity.target import verify_target
 from cloudless.client.compose.network_facts import fetch_network_facts
 from cloudless.client.compose.placement.conversion_facts import (
     build_bind_facts,
@@ -26,6 +25,8 @@ from cloudless.client.compose.releases.previews import resolve_preview
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.stopwatch import Stopwatch
 from cloudless.client.compose.writable_folders.local_databases import LocalDatabases
+from cloudless.client.operations.artifacts.docker_socket import find_docker_socket
+from cloudless.client.transport.read_cache import prefetch_meanwhile, reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.convert.inputs_and_outputs import Build, DeploymentFacts
@@ -49,9 +50,10 @@ def prepare_deployment(
     stopwatch = Stopwatch()
     resolve_preview(client, options)
     project = options.load(selection.services)
-    verify_target(client, options, project)
-    cluster = read_cluster_facts(client, options, project)
-    prepared = _prepare_project(client, options, project, selection, cluster)
+    with reuse_reads():
+        with prefetch_meanwhile(find_docker_socket):
+            cluster = read_cluster_facts(client, options, project)
+        prepared = _prepare_project(client, options, project, selection, cluster)
     require_no_foreign_workload(cluster.deployed, prepared.conversion.manifests)
     accepted = _list_accepted_risks(options)
     review = RiskReview(client, hooks, cluster.namespace, accepted, confirm_risks=project.inputs.confirm_risks)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
@@ -17,6 +18,7 @@ from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,
+    has_local_copy,
     list_images_to_push,
     push_folders,
     push_images,
@@ -28,6 +30,7 @@ from cloudless.client.compose.project_resources import (
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.operations.artifacts.image_push import ImagePusher
+from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.rpc_catalog import SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
@@ -49,6 +52,13 @@ class BuiltProject:
     images: Sequence[str]
     built: Sequence[str]
     pusher: ImagePusher
+
+    def list_reads(self) -> list[Callable[[], object]]:
+        """Return the reads with which the upload starts."""
+        inventory = self.prepared.cluster.inventory
+        changed = [image for image in self.images if not has_local_copy(image, inventory)]
+        reads: list[Callable[[], object]] = [partial(self.pusher.find_layers, image) for image in changed[:1]]
+        return [self.pusher.list_images, *reads] if self.images else []
 
 
 def store_new_values(client: Client, cluster: ClusterFacts, values: Values) -> None:
@@ -107,18 +117,19 @@ def upload_folders(
 
 def upload_values(client: Client, namespace: str, values: Values) -> list[Upload]:
     """Store the changed secrets and configs as pending versions."""
-    uploads = []
-    for (kind, name), value in values.items():
-        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": value}
+
+    def upload(key: tuple[Kind, str]) -> Upload | None:
+        kind, name = key
+        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": values[key]}
         fields |= {"no_rollout": True, "pending": True}
         response: SetSecretResponse | SetConfigResponse
         if kind is Kind.SECRET:
             response = client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
         else:
             response = client.call(SET_CONFIG, SetConfigRequest(**fields))
-        if response.pending:
-            uploads.append(Upload(kind=kind.value, name=name, version=str(response.version)))
-    return uploads
+        return Upload(kind=kind.value, name=name, version=str(response.version)) if response.pending else None
+
+    return [result for result in map_concurrently(upload, values) if result is not None]
 
 
 def upload_again(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import cache, partial
 
@@ -14,11 +14,14 @@ from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.identity.project_metadata import list_records
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.compose.project_resources import Values
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.safeguards.checkout_changes import find_newer_commit, find_private_override
 from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.compose.safeguards.folder_deletions import predict_folder_deletions
+from cloudless.client.compose.safeguards.secret_replacements import compare_value
 from cloudless.client.compose.volume_search import search_volumes
+from cloudless.client.transport.read_cache import prefetch_meanwhile
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -59,6 +62,13 @@ def collect_facts(
         restores=restores,
         checkout=checkout,
     )
+
+
+def prefetch_risk_facts(client: Client, prepared: PreparedProject, values: Values) -> AbstractContextManager[None]:
+    """Send the requests of `check_values` and `add_risk_facts` while the `with` block validates the manifests."""
+    stored = [key for key in values if prepared.cluster.inventory.has_value(*key)]
+    reads = [partial(compare_value, client, prepared.namespace, *key, values[key]) for key in stored]
+    return prefetch_meanwhile(*reads, *(() if prepared.preview else (partial(check_databases, client, prepared),)))
 
 
 def add_checkout_facts(

@@ -59,6 +59,10 @@ class DockerSocket:
         with self._request("GET", f"/containers/json?all=1&filters={quote(json.dumps({'label': labels}))}") as response:
             return [row["Id"] for row in json.load(response)]
 
+    def list_volume_names(self) -> list[str]:
+        with self._request("GET", "/volumes") as response:
+            return [row["Name"] for row in json.load(response)["Volumes"] or ()]
+
     def inspect(self, image_id: str) -> dict[str, Any]:
         with self._request("GET", f"/images/{image_id}/json") as response:
             return dict(json.load(response))

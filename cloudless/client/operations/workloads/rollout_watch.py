@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from cloudless.client.operations.timeouts import get_limit_s
+from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.rpc_catalog import GET_ROLLOUT
 from cloudless.client.transport.sync_client import Client
 from cloudless.rpc.v1.workload_pb2 import GetRolloutRequest, GetRolloutResponse
@@ -42,6 +43,14 @@ class RolloutWatch:
         self._revisions[name] = response.header.revision
         self._expires_at_s[name] = time.monotonic() + min(response.available_in_s or WAIT_S, WAIT_S)
         return response
+
+    def read_all(self, generations: Mapping[str, int]) -> dict[str, GetRolloutResponse]:
+        """Read a whole round. After a long poll, the other workloads are read concurrently."""
+        names = list(generations)
+        responses = {name: self.read(name, generations[name]) for name in names[:1] if self._names}
+        others = names[len(responses) :]
+        results = map_concurrently(lambda name: self.read(name, generations[name]), others)
+        return responses | dict(zip(others, results, strict=True))
 
     def _build_request(self, name: str, generation: int) -> GetRolloutRequest:
         request = GetRolloutRequest(namespace=self.namespace, name=name, generation=generation, wait_s=0)

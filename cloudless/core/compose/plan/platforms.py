@@ -40,7 +40,7 @@ def map_image_users(
     for service, machines in _map_eligible_nodes(specs, nodes, facts.volume_nodes).items():
         spec, workload = specs[service], observed.services.get(service)
         deployed = (
-            _map_digests(workload.record.spec) if workload and workload.record.spec.placement == spec.placement else {}
+            _map_digests(workload.record.spec) if workload and _has_same_nodes(workload.record.spec, spec) else {}
         )
         user = ImageUser(
             service=service, machines=machines, current_nodes=facts.deployed.get(service, DeployedService()).nodes
@@ -48,6 +48,11 @@ def map_image_users(
         for image in _map_digests(spec):
             users.setdefault(image, []).append(replace(user, deployed_digest=deployed.get(image, "")))
     return users
+
+
+def _has_same_nodes(deployed: WorkloadSpec, desired: WorkloadSpec) -> bool:
+    """The cluster selects a default for `spread_topology`, which excludes no node."""
+    return replace(deployed.placement, spread_topology=desired.placement.spread_topology) == desired.placement
 
 
 def _map_digests(spec: WorkloadSpec) -> dict[str, str]:

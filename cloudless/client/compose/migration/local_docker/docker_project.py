@@ -80,6 +80,9 @@ def _list_container_ids(labels: list[str]) -> list[str]:
 
 
 def list_volume_names() -> list[str]:
+    with suppress(DockerRequestError):
+        if (docker := find_docker_socket()) is not None:
+            return docker.list_volume_names()
     return docker_cli.run("volume", "ls", "--quiet").split()
 
 
