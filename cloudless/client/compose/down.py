@@ -21,6 +21,7 @@ from cloudless.client.compose.service_lifecycle import delete_volume, remove_wor
 from cloudless.client.compose.service_tasks.stop_timeout import StopTimeout, send_stop_timeout
 from cloudless.client.operations.network.maintenance import warn_about_maintenance
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.read_cache import reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
@@ -55,14 +56,16 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     The confirmation is requested before any change is made.
     """
     project = choice.find_project()
-    deployed, record = open_project(client, choice, project)
-    namespace = deployed.namespace
-    volumes = list_volumes(client, namespace)
+    local = project or choice.find_outline()
+    with reuse_reads():
+        deployed, record = open_project(client, choice, project)
+        namespace = deployed.namespace
+        volumes = list_volumes(client, namespace)
+        unknown_origin = describe_unknown_origin(client, choice, local, record)
     facts = collect_file_facts(choice, project) if project else DeploymentFacts()
     plan = plan_down(deployed, record, project, replace(facts, volumes=frozenset(volumes)), options)
     send_stop_timeout(client, plan.removals, options.stop_timeout, dry_run=True)
-    local = project or choice.find_outline()
-    if unknown_origin := describe_unknown_origin(client, choice, local, record):
+    if unknown_origin:
         is_asked = hooks.is_interactive() and not options.assume_yes
         if plan.deletions and not (options.dry_run or is_asked):
             review = RiskReview(client, hooks, namespace, choice.accepted_risks)

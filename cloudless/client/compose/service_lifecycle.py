@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 
 from cloudless.adapters.yaml_documents import load_documents
 from cloudless.client.compose.deployed_project import list_tasks, list_workloads
@@ -15,6 +16,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.volume_lifecycle import describe_deletion
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import (
     APPLY_WORKLOAD,
@@ -65,9 +67,8 @@ def stop_workloads(
         _cancel_start(client, workload)
     for batch in plan_stop(workloads) if in_order else [workloads]:
         send_stop_timeout(client, batch, stop_timeout)
-        for workload in batch:
-            if not is_stopped(workload):
-                _update_manifest(client, workload, as_stopped)
+        running = [workload for workload in batch if not is_stopped(workload)]
+        map_concurrently(partial(_update_manifest, client, change=as_stopped), running)
         _wait_until_stopped(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))
 
 
@@ -127,8 +128,9 @@ def remove_workloads(
     """
     for batch in plan_stop(workloads):
         send_stop_timeout(client, batch, stop_timeout)
-        for workload in batch:
-            delete_workload(client, workload.record.namespace, workload.record.name)
+        map_concurrently(
+            lambda workload: delete_workload(client, workload.record.namespace, workload.record.name), batch
+        )
         wait_until_removed(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))
 
 

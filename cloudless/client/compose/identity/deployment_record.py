@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
-from cloudless.client.compose.deployed_project import read_deployed_project
+from cloudless.client.compose.deployed_project import list_workloads, read_deployed_project
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
-from cloudless.client.compose.identity.project_metadata import update_record
+from cloudless.client.compose.identity.project_metadata import read_record, update_record
 from cloudless.client.compose.identity.project_name_conflicts import verify_record
 from cloudless.client.compose.identity.source_location import detect_origin
+from cloudless.client.transport.read_cache import prefetch
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.metadata import build_deployment_record, merge_records
 from cloudless.core.compose.project_identity import list_images
@@ -36,6 +38,7 @@ def save_record(client: Client, prepared: PreparedProject) -> None:
             raise Conflict("another command deployed the project concurrently", hint="run the command again")
         return merge_records(record, replace(addition, bind_mounts=prepared.bind_mounts), prepared.conversion.manifests)
 
+    prefetch(partial(read_record, client, prepared.namespace), partial(list_workloads, client, prepared.namespace))
     update_record(client, prepared.namespace, add_deployment)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from cloudless.client.compose.deployed_project import list_tasks, list_volumes
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
@@ -15,6 +16,7 @@ from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.placement.conversion_facts import select_active
 from cloudless.client.compose.safeguards.common_ports import plan_with_free_ports
 from cloudless.client.progress import warn
+from cloudless.client.transport.read_cache import prefetch_meanwhile
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion
@@ -51,6 +53,8 @@ def predict_placements(
 
 def predict_image_nodes(client: Client, prepared: PreparedProject, image: str) -> list[str]:
     """Return the nodes that would run an image under any name from the same build, or none if the plan fails."""
+    if len(prepared.cluster.nodes) == 1:
+        return [prepared.cluster.nodes[0].id]
     groups = ({normalize_image(build.image) for build in group} for group in group_builds(prepared.builds))
     names = next((group for group in groups if image in group), {image})
     manifests = prepared.conversion.manifests
@@ -67,7 +71,8 @@ def _predict_service_nodes(
     dependencies = (manifest["spec"].get("after") for manifest in prepared.conversion.manifests.values())
     if planned is None or any(dependencies):
         manifests = strip_missing_references(prepared.conversion, prepared.cluster.inventory)
-        planned = plan_with_free_ports(client, prepared.conversion, manifests, skip_waits=True)[1]
+        with prefetch_meanwhile(partial(list_tasks, client, prepared.namespace)):
+            planned = plan_with_free_ports(client, prepared.conversion, manifests, skip_waits=True)[1]
     plans = {plan.name: plan for plan in planned}
     tasks = list_tasks(client, prepared.namespace)
     nodes = {

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.hooks import Confirmation, Hooks
@@ -17,6 +18,7 @@ from cloudless.client.compose.releases.release_wait import describe_rollback, wa
 from cloudless.client.compose.safeguards.risk_review import RiskReview
 from cloudless.client.compose.service_lifecycle import wait_until_removed
 from cloudless.client.progress import report, warn
+from cloudless.client.transport.read_cache import prefetch, reuse_reads
 from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_RELEASE, RESTORE_RELEASE_WITH_DATA
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import Index
@@ -90,8 +92,12 @@ def roll_back_project(client: Client, namespace: str, options: RollbackOptions, 
     result = client.call(restore, request)
     if result.HasField("data"):
         wait_until_switched(client, namespace, result, options.timeout_s)
-    _wait_until_restored(client, namespace, result, options.timeout_s)
-    warn_about_kills(client, namespace, result.number)
+    wait_for_project(client, namespace, options.timeout_s)  # A repeated rollback continues an interrupted wait.
+    with reuse_reads():
+        prefetch(partial(list_releases, client, namespace), partial(list_workloads, client, namespace))
+        _require_not_superseded(client, namespace, result)
+        _wait_for_removals(client, namespace, result, options.timeout_s)
+        warn_about_kills(client, namespace, result.number)
     return result
 
 
@@ -182,10 +188,7 @@ def _list_risks(plan: RestoreReleaseResponse, kept_folders: Sequence[str]) -> li
     ]
 
 
-def _wait_until_restored(client: Client, namespace: str, result: RestoreReleaseResponse, timeout_s: float) -> None:
-    """Wait for all services that should run. A repeated rollback therefore continues an interrupted wait."""
-    wait_for_project(client, namespace, timeout_s)
-    _require_not_superseded(client, namespace, result)
+def _wait_for_removals(client: Client, namespace: str, result: RestoreReleaseResponse, timeout_s: float) -> None:
     removed = {change.service for change in result.changes if change.action == "removed"}
     leaving = (workload for workload in list_workloads(client, namespace) if workload.record.deleted_at_ms)
     wait_until_removed(client, [workload for workload in leaving if get_service_name(workload) in removed], timeout_s)

@@ -28,6 +28,7 @@ from cloudless.client.operations.artifacts.image_upload import StagedUpload
 from cloudless.client.operations.artifacts.layer_compression import unpack_zstd_layers
 from cloudless.client.progress import report_detail
 from cloudless.client.transport.pagination import pages
+from cloudless.client.transport.read_cache import prefetch_meanwhile
 from cloudless.client.transport.rpc_catalog import FIND_IMAGE_LAYERS, LIST_ARTIFACTS, LIST_NODES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.cpu_architectures import ARCH_LABEL, list_incompatible_nodes
@@ -134,7 +135,8 @@ class ImagePusher:
         begin = self._describe_push(name, built=built, pending=pending)
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
             return pushed
-        export = self._get_export(name, local)
+        with prefetch_meanwhile(partial(self._list_task_nodes, name)):
+            export = self._get_export(name, local)
         with suppress(BlobNotExported):  # The node that had the other layers has failed or has removed them.
             return self._upload(begin, export)
         return self._upload(
