@@ -58,7 +58,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     project = choice.find_project()
     local = project or choice.find_outline()
     with reuse_reads():
-        deployed, record = open_project(client, choice, project)
+        deployed, record = open_project(client, choice, project, list_volumes)
         namespace = deployed.namespace
         volumes = list_volumes(client, namespace)
         unknown_origin = describe_unknown_origin(client, choice, local, record)

@@ -9,6 +9,8 @@ import click
 from cloudless.cli.main import cli
 from cloudless.client.identity.contexts import Context, ContextConfig, ContextFile
 from cloudless.client.transport import rpc_catalog
+from cloudless.core.compose.project_record import RECORD_CONFIG
+from cloudless.errors import NotFound
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.scripted_coordinator import METHODS, STREAMS, FakeCoordinator
 
@@ -120,6 +122,8 @@ def start_coordinator():
     status = _fill(rpc_catalog.GET_STATUS.response(header={"leader_id": "web"}))
     status.coordinators[0].record.id, status.coordinators[0].record.api_address = "web", coordinator.address
     coordinator.answer(rpc_catalog.GET_STATUS, status)
+    config = _fill(rpc_catalog.GET_CONFIG.response())
+    coordinator.answer(rpc_catalog.GET_CONFIG, lambda r: NotFound("no record") if r.name == RECORD_CONFIG else config)
     coordinator.answer(rpc_catalog.FIND_RISKS, rpc_catalog.FIND_RISKS.response())
     coordinator.answer(rpc_catalog.UPDATE_IMAGE, rpc_catalog.UPDATE_IMAGE.response(plans=[{}]))
     releases = _fill(rpc_catalog.LIST_RELEASES.response())

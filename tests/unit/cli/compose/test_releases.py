@@ -207,7 +207,9 @@ def test_an_interruption_just_after_the_release_was_created_reports_that_it_cont
 def test_up_and_history_name_the_services_that_were_killed_during_a_release(coordinator, cluster, monkeypatch):
     kills = [{"namespace": "shop", "service": "redis", "node_id": "n1"}, {"node_id": "n1"}]
     history = release_pb2.ListReleasesResponse(project="shop", releases=[{"number": 2, "memory_kills": kills}])
-    monkeypatch.setattr(up, "wait_for_services", lambda *_: coordinator.answer(rpc_catalog.LIST_RELEASES, history))
+    monkeypatch.setattr(
+        project_apply, "run_services", lambda *_: coordinator.answer(rpc_catalog.LIST_RELEASES, history)
+    )
     answer_apply(coordinator)
     write({"web": {"image": "app"}})
     own, other = (
