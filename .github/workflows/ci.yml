@@ -26,7 +26,7 @@ jobs:
         options: >-
           ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
           && '[""]'
-          || '["--full --part 1/3", "--full --part 2/3", "--full --part 3/3"]') }}
+          || '["--full --part 1/4", "--full --part 2/4", "--full --part 3/4", "--full --part 4/4"]') }}
     container:
       image: debian:12
       # The system tests create namespaces, mounts and a Docker engine. The engine keeps its data in /tmp, which must not

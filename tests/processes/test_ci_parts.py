@@ -2,6 +2,7 @@
 
 import functools
 import re
+import shlex
 import subprocess
 import sys
 from collections import Counter
@@ -37,17 +38,18 @@ def collect(*runners):
     """Count the tests that the parts run with one of these shell functions, or as root with "scripts/test"."""
     tests = Counter()
     for part in PARTS:
-        for command in map(str.split, list_commands("--full", "--part", part)):
+        for command in map(shlex.split, list_commands("--full", "--part", part)):
             if command[0] in runners and "scripts/test" in command:
                 tests.update(to_test_ids(run(*command[command.index("scripts/test") :], "--collect-only")))
     return tests
 
 
+def collect_with_pytest(markers):
+    return set(to_test_ids(run(sys.executable, "-m", "pytest", "tests", "--collect-only", "-q", "-m", markers)))
+
+
 @pytest.mark.timeout(900)
 def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenarios():
-    def collect_with_pytest(markers):
-        return set(to_test_ids(run(sys.executable, "-m", "pytest", "tests", "--collect-only", "-q", "-m", markers)))
-
     unprivileged, privileged, oldest = collect("as_nobody"), collect("scripts/test"), collect("on_oldest_python")
     assert unprivileged.keys() | privileged.keys() == collect_with_pytest("not slow and not fault")
     repeated = {test for tests in (unprivileged, privileged) for test, count in tests.items() if count > 1}
@@ -56,19 +58,29 @@ def test_the_parts_contain_every_test_except_the_slow_tests_and_the_fault_scenar
     assert oldest.keys() == {test for test in unprivileged if not test.startswith(PURE_LOGIC)}
 
 
+@pytest.mark.timeout(900)
+def test_the_parts_repeat_each_docker_test_once_on_the_newest_engine():
+    assert collect("on_newest_docker") == Counter(collect_with_pytest("docker and not slow and not fault"))
+    assert not any("on_newest_docker" in command for command in list_commands())
+
+
 def test_the_parts_contain_every_other_stage_of_the_full_run():
     in_parts = [command for part in PARTS for command in list_commands("--full", "--part", part)]
     assert {re.sub(r" --shard=\S+", "", command) for command in in_parts} == set(list_commands("--full"))
 
 
+@pytest.mark.timeout(900)
 def test_each_part_is_expected_to_take_less_than_an_hour():
     """If this test fails, add a part to the workflow."""
     durations = load_durations(ROOT)
     other_stages_s = RUN_S - compute_budget_s(durations)
     assert 2 * other_stages_s < HOUR_S, "part 1 repeats most tests on the oldest Python"
     recorded = durations["system"]
-    for suites in split_into_parts(map(Suite, recorded), recorded, len(PARTS) - 1):
-        assert sum(estimate_elapsed_s(str(suite), recorded) for suite in suites) < HOUR_S
+    docker_files = {test.partition("::")[0] for test in collect("on_newest_docker")}
+    docker_suites = [name for name in recorded if name.partition("[")[0] in docker_files]
+    stages = [split_into_parts(map(Suite, names), recorded, len(PARTS) - 1) for names in (recorded, docker_suites)]
+    for system, docker in zip(*stages, strict=True):
+        assert sum(estimate_elapsed_s(str(suite), recorded) for suite in (*system, *docker)) < HOUR_S
 
 
 def test_a_normal_run_has_the_checks_the_manual_and_the_command_of_the_readme():
