@@ -59,7 +59,7 @@ def sftp_server(directory, sftp_options="", host="127.0.0.1"):
 
 
 @contextmanager
-def ssh_server(directory, command, host):
+def ssh_server(directory, command, host, **more_settings):
     """Run OpenSSH with a forced command, and yield its port. The user's key is `directory/client`."""
     sshd, (port,) = _require("sshd"), free_ports(1)
     directory.mkdir(exist_ok=True)
@@ -74,6 +74,7 @@ def ssh_server(directory, command, host):
         "PidFile": "none",
         "Subsystem": "sftp internal-sftp",
         "ForceCommand": command,
+        **more_settings,
     }
     for name in ("Session", "Auth"):  # newer versions have helper programs, which are unpacked together with sshd
         if (helper := sshd.parents[1] / f"lib/openssh/sshd-{name.lower()}").exists():

@@ -30,6 +30,7 @@ from tests.bench.table import table_of
 
 SECTIONS = {
     "deploy": "time to deploy a code change, compared with Docker Compose; needs root and Docker",
+    "remote": "everyday commands on a server 50 ms away, compared with Docker Compose over SSH; needs root and Docker",
     "first_deploy": "time to deploy a new image, compared with `docker save` over SSH; needs root, Docker and sshd",
     "restore_points": "time that a restore point adds to a release, also with 5 GB; needs root, Docker and PostgreSQL",
     "peers": "comparison with Docker Swarm on the same three Docker engines; needs root and Docker",
@@ -140,7 +141,7 @@ def _bench(options: argparse.Namespace) -> Bench:
         settings["rounds"] = options.repeat
     if options.only:
         settings["only"] = tuple(options.only)
-    return Bench(**settings, verbose=options.verbose)
+    return Bench(**settings, verbose=options.verbose, keep=options.keep)
 
 
 def _parse() -> argparse.Namespace:
@@ -163,6 +164,7 @@ def _parse() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="run a few short rounds to check that the benchmark works")
     parser.add_argument("--repeat", type=int, metavar="N", help="rounds of most measurements (default: 5)")
     parser.add_argument("--verbose", action="store_true", help="print the output of the commands that `deploy` runs")
+    parser.add_argument("--keep", action="store_true", help="leave the hosts of `remote` running, for profiling")
     parser.add_argument(
         "--only",
         action="append",

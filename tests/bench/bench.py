@@ -20,6 +20,7 @@ class Bench:
     `scale`: a factor for the sizes and counts that cost time. It is 1 in a full run.
     `only`: measure only the steps whose names contain one of these words.
     `verbose`: print the output of the measured commands.
+    `keep`: the section `remote` leaves its hosts running.
     `tool_versions`: a section adds the versions of other programs that it measures, and they are stored with it.
     """
 
@@ -28,6 +29,7 @@ class Bench:
     scale: float = 1.0
     only: tuple[str, ...] = ()
     verbose: bool = False
+    keep: bool = False
     tool_versions: dict[str, str] = field(default_factory=dict)
     started_s: float = field(default_factory=time.monotonic)
 

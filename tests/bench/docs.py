@@ -24,8 +24,8 @@ This page shows how fast cloudless is and how much memory it uses in a small clu
 during releases and failures, see the [site scorecard](faults.md#site-scorecard). The cost of
 [held requests](../results/README.md#held-requests) is measured separately.
 
-All hosts of a benchmark share one [test machine](#test-environment) and compete for its CPUs, with no network latency.
-Comparisons are therefore more meaningful than absolute times. Repeated measurements show the median.
+All hosts of a benchmark share one [test machine](#test-environment) and compete for its CPUs, so comparisons are more
+meaningful than absolute times. The network has no latency unless stated. Repeated measurements show the median.
 """
 _REPORT_INTRODUCTION = """\
 # Benchmark report

@@ -30,6 +30,40 @@ SUMMARY = (
         "The last row is one service with a route. Its old task keeps serving while the new one is observed for five "
         "seconds."
     )),
+    Layout(("remote",), "Commands on a distant server",
+        "The client reaches one server with a round trip of 50 ms. Docker Compose uses `DOCKER_HOST=ssh://…` over a "
+        "shared SSH connection that is already open. A ratio below 1 means that cloudless is faster.", (
+        *(Table((size_text, "cloudless", "Docker Compose", "Ratio"), tuple(
+            (label, *(f"{name}_{size}_{column}" for column in ("cloudless", "compose", "ratio"))) for label, name in (
+                ("`ps`", "ps"),
+                ("`logs --tail 20`", "logs"),
+                ("`exec -T`", "exec"),
+                ("`cp` of a small file", "cp"),
+                ("`run --rm -T --no-deps`", "run"),
+                ("`up -d --build` without a change", "unchanged"),
+                ("From a changed line until it runs", "change"),
+                ("Downtime of `restart`", "restart"),
+                ("Downtime of `up --force-recreate`", "recreate"),
+            )
+        )) for size, size_text in (("one", "One service"), ("twenty", "Twenty services"))),
+        Table(("Only in cloudless", "One service", "Twenty services"), tuple(
+            (label, f"{name}_one_cloudless", f"{name}_twenty_cloudless") for label, name in (
+                ("`status`", "status"),
+                ("`plan`", "plan"),
+                ("From `rollback` until the old code runs", "rollback"),
+                ("`backup list`", "backups"),
+                ("From `console` until the browser shows the project", "console"),
+                ("The library's `compose.ps` on an open connection", "library"),
+            )
+        )),
+    ), method=(
+        "Each service has a volume and its own build context, with a common base image of 450 MB. It has a route in "
+        "cloudless, and a published port in Docker Compose. `ps`, `logs` and `up --build` apply to all services, and "
+        "the other compared commands and the code change to one of them. cloudless builds on the client, and Docker "
+        "Compose on its server. All engines are Docker 28 with the containerd image store. A prober next to the server "
+        "requests the service every 20 ms. Downtime is the gap between its old and new responses, and includes the "
+        "time for which the proxy holds requests."
+    )),
     Layout(("first_deploy",), "First deployment",
         "The same project is deployed with a new 450 MB base image, which all three nodes must load. The baseline is "
         "`docker save | ssh docker load`, which starts no container.", (

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 PROBE_INTERVAL_S = 0.02
 _PROBE_TIMEOUT_S = 0.5
 ROUTE_HOST = "bench.test"
-_REQUEST = f"GET /version HTTP/1.0\r\nHost: {ROUTE_HOST}\r\n\r\n".encode()
 
 
 @dataclass(slots=True)
@@ -38,7 +37,9 @@ class Observation:
         return self.first_new_s - self.last_old_s
 
 
-async def observe(host: str, ports: Sequence[int], new_version: str, interval_s: float) -> list[Observation]:
+async def observe(
+    host: str, ports: Sequence[int], new_version: str, interval_s: float, route: str = ROUTE_HOST
+) -> list[Observation]:
     """Probe each port until it serves the new version.
 
     Every probe uses a new connection and starts on schedule, so a dropped packet does not delay the next probe.
@@ -47,18 +48,18 @@ async def observe(host: str, ports: Sequence[int], new_version: str, interval_s:
     async with asyncio.TaskGroup() as probes:
         while pending := [port for port in ports if observations[port].first_new_s is None]:
             for port in pending:
-                probes.create_task(_probe((host, port), observations[port]))
+                probes.create_task(_probe((host, port), route, observations[port]))
             await asyncio.sleep(interval_s)
     return list(observations.values())
 
 
-async def _probe(address: tuple[str, int], observation: Observation) -> None:
+async def _probe(address: tuple[str, int], route: str, observation: Observation) -> None:
     loop, response = asyncio.get_running_loop(), b""
     with socket.socket() as connection, suppress(OSError):
         connection.setblocking(False)
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             await loop.sock_connect(connection, address)
-            await loop.sock_sendall(connection, _REQUEST)
+            await loop.sock_sendall(connection, f"GET /version HTTP/1.0\r\nHost: {route}\r\n\r\n".encode())
             while chunk := await loop.sock_recv(connection, 4096):
                 response += chunk
     header, _, body = response.partition(b"\r\n\r\n")

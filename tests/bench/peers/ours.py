@@ -1,4 +1,4 @@
-"""cloudless on the three engines as users run it: with TLS, signed in, and default settings but for the capacity."""
+"""cloudless on the engines as users run it: with TLS, signed in, and default settings but for the capacity."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 import os
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from tests.bench.peers.engines import COMMAND, LABEL, NODES, OF_DOCKER, Engines
 from tests.bench.peers.rounds import Command
 from tests.docker_engine import IMAGE
 from tests.faults.rig.members import raft_leader
-from tests.integration.cluster import LocalCluster
+from tests.integration.cluster import COORDINATORS, LocalCluster
 
 
 class Ours:
@@ -29,14 +30,22 @@ class Ours:
 
     name = "cloudless"
 
-    def __init__(self, engines: Engines, cluster: LocalCluster, calm_s: float, tree: Path = ROOT) -> None:
+    def __init__(
+        self,
+        engines: Engines,
+        cluster: LocalCluster,
+        calm_s: float,
+        tree: Path = ROOT,
+        coordinators: Sequence[str] = COORDINATORS,
+        nodes: Sequence[str] = NODES,
+    ) -> None:
         self._tree = tree
         self._calm_s = calm_s
         self._engines = engines
         self._cluster = cluster
-        cluster.add_coordinators()
+        cluster.add_coordinators(coordinators)
         cluster.found_together()
-        for node in NODES:
+        for node in nodes:
             cluster.add_agent(node, cpu_cores=64)
             engine = {"DOCKER_ENABLED": "true", "DOCKER_HOST": engines.daemons[node].host}
             cluster.processes[node].settings |= {"MEMORY_MB": "65536", "CGROUP_PARENT": "none", **engine}

@@ -117,6 +117,18 @@ class Net:
         self._wire.stdin.write(f"{low_ms} {high_ms}\n")
         self._wire.stdin.flush()
 
+    def add_latency(self, name: str, round_trip_ms: float) -> None:
+        """Add a constant delay between one host and all others, until the sandbox ends (see `delay_line`)."""
+        link = self._link_of(name)
+        near, far, bridge = f"{link}-near", f"{link}-far", f"{link}-bridge"
+        command = [sys.executable, "-m", "tests.faults.rig.delay_line", near, far, str(round_trip_ms / 2)]
+        line = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
+        assert line.stdout
+        assert line.stdout.readline() == "ready\n"
+        self._run("ip", "link", "add", bridge, "up", "type", "bridge")
+        for device, master in ((link, bridge), (far, bridge), (near, _BRIDGE)):
+            self._run("ip", "link", "set", device, "master", master, "up")
+
     def heal(self) -> None:
         """Let everything flow again, over the bridge."""
         if self._wire is not None:

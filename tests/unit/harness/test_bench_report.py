@@ -9,13 +9,14 @@ from typing import Any
 import pytest
 
 from tests.architecture.tree import ROOT
+from tests.bench.bench import Bench
 from tests.bench.docs import page_of, report_of
 from tests.bench.figures import Figure, at_least, at_most, ratio
 from tests.bench.headlines import SCORES, update_readme
 from tests.bench.layout import LAYOUTS
 from tests.bench.machine import machine_facts
 from tests.bench.results import merge
-from tests.bench.sections import backup, deploy, memory, proxy, starts, volumes
+from tests.bench.sections import backup, deploy, memory, proxy, remote, starts, volumes
 from tests.bench.summary import SUMMARY
 from tests.bench.table import bar_text, number
 from tests.faults.scorecard.row import Score
@@ -42,6 +43,22 @@ def build_deploy_figures() -> list[Figure]:
         for base, value in seconds[tool].items()
     }
     return deploy.build_figures(times)
+
+
+def build_remote_figures() -> list[Figure]:
+    seconds = {
+        ("one", "cloudless"): 3.0,
+        ("one", "compose"): 2.0,
+        ("twenty", "cloudless"): 9.0,
+        ("twenty", "compose"): 4.0,
+    }
+    times = {
+        (row, size, tool): [value]
+        for row in (*remote.COMPARED, *remote.WITHOUT_PEER)
+        for (size, tool), value in seconds.items()
+        if tool == "cloudless" or row in remote.COMPARED
+    }
+    return list(remote.build_figures(times))
 
 
 def build_budget_figures() -> list[Figure]:
@@ -108,6 +125,20 @@ def test_the_deploy_goals_apply_to_the_ratios() -> None:
         "downtime_medium_ratio": (3.0, at_most(1.5, stretch=1.0), False),
         "size_ratio": (1.25, at_most(1.3, stretch=1.1), True),
     }
+
+
+def test_a_remote_command_has_a_goal_for_one_service_and_for_the_growth_of_its_ratio() -> None:
+    figures = (figure for figure in build_remote_figures() if figure.bar and figure.name.startswith(("ps", "status")))
+    assert {figure.name: (figure.median, figure.bar, figure.met) for figure in figures} == {
+        "ps_one_ratio": (1.5, at_most(1.6), True),
+        "ps_growth": (1.5, at_most(1.25), False),
+    }
+
+
+def test_remote_rows_are_selected_by_whole_words() -> None:
+    bench = Bench(only=("ps", "twenty change"))
+    assert (remote.choose_rows(bench, "one"), remote.choose_rows(bench, "twenty")) == (["ps"], ["ps", "change"])
+    assert remote.choose_rows(Bench(only=("one",)), "twenty") == []
 
 
 def test_container_starts_are_compared_with_the_baseline_of_the_same_round():
@@ -205,6 +236,7 @@ def test_what_the_page_has_a_place_for_is_measured() -> None:
     """Without this check, a renamed figure would silently disappear from its table."""
     stored = json.loads(STORED.read_text(encoding="utf-8"))
     stored = merge(stored, build_result(*build_deploy_figures(), key="deploy"))
+    stored = merge(stored, build_result(*build_remote_figures(), key="remote"))
     stored = merge(stored, build_result(*build_budget_figures(), key="memory"))
     stored = merge(stored, build_result(*build_backup_figures(), key="backup"))
     volume_figures = volumes.build_figures(dict.fromkeys(volumes.MEASUREMENTS, (1.0,)))
