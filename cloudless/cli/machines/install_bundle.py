@@ -156,10 +156,28 @@ ln -sfn "$new" {STAGED_DIR}
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """An installation archive and its build ID. The build ID also records whether the archive includes etcd."""
+    """An installation archive and its build ID. The build ID also records whether the archive includes etcd.
+
+    `versioned_wheels` names the wheels that only the local minor version of Python can use.
+    """
 
     archive: bytes
     build: str
+    versioned_wheels: frozenset[str] = frozenset()
+
+    def select_archive(self, python_version: tuple[int, int]) -> bytes:
+        """Return the archive without the wheels that this Python version cannot install."""
+        if python_version == sys.version_info[:2] or not self.versioned_wheels:
+            return self.archive
+        packed = io.BytesIO()
+        with (
+            tarfile.open(fileobj=io.BytesIO(self.archive)) as source,
+            tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as target,
+        ):
+            for member in source:
+                if member.name.removeprefix("./") not in self.versioned_wheels:
+                    target.addfile(member, source.extractfile(member))
+        return packed.getvalue()
 
     def is_installed(self, build: str) -> bool:
         """Return whether a remote host already has this cloudless build installed."""
@@ -190,7 +208,8 @@ def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | No
             archive.add(directory, arcname=".", filter=_as_root)
         # The build ID ignores restic and the local libraries, because a different ID restarts the services.
         build = hashlib.sha256(own_wheel.read_bytes()).hexdigest()
-        return Bundle(packed.getvalue(), f"{build}{WITH_ETCD}" if etcd is not None else build)
+        versioned = frozenset(wheel.name for wheel in directory.glob("*-cp3*-cp3*-*.whl"))
+        return Bundle(packed.getvalue(), f"{build}{WITH_ETCD}" if etcd is not None else build, versioned)
 
 
 def _pack_etcd(path: Path, etcd: Path) -> None:

@@ -101,8 +101,10 @@ def upload_bundle(machine: Machine, bundle: Bundle, *, activate: bool = True) ->
     rebuild = "yes" if host.has_outdated_python else "no"
     command = ["sh", "-c", _UNPACK, "sh", host.python.path, same_platform, bundle.build, rebuild]
     command.append("yes" if activate else "no")
+    # An existing environment keeps its Python, which can differ from the host's default.
+    archive = bundle.archive if host.build else bundle.select_archive(host.python.version)
     lines: list[str] = []
-    if machine.ssh.follow(machine.as_root(command), bundle.archive, lines.append):
+    if machine.ssh.follow(machine.as_root(command), archive, lines.append):
         raise build_install_error(lines)
     for line in lines:
         if line.startswith("warning: "):

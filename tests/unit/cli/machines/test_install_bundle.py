@@ -210,6 +210,26 @@ def test_restic_and_the_local_libraries_do_not_change_the_build_id(tmp_path, mon
     assert install_bundle.make_bundle({}, None, file).build == build
 
 
+def test_a_host_with_another_python_gets_only_the_wheels_that_it_can_install(tmp_path, monkeypatch):
+    wheels = ["a-1-py3-none-any.whl", "b-1-cp39-abi3-linux_x86_64.whl", "c-1-cp399-cp399-linux_x86_64.whl"]
+    (tmp_path / "own").touch()
+
+    def write_wheels(directory):
+        for name in wheels:
+            (directory / name).write_text(name)
+        return tmp_path / "own"
+
+    def list_wheels(version):
+        with tarfile.open(fileobj=io.BytesIO(bundle.select_archive(version))) as archive:
+            return [archive.extractfile(name).read().decode() for name in archive.getnames() if name.endswith(".whl")]
+
+    monkeypatch.setattr(install_bundle, "write_own_wheel", write_wheels)
+    monkeypatch.setattr(install_bundle, "find_libraries", dict)
+    bundle = install_bundle.make_bundle({}, None, None)
+    assert list_wheels(sys.version_info[:2]) == wheels
+    assert list_wheels((3, 10)) == wheels[:2]
+
+
 def test_a_bundle_from_macos_contains_no_native_code(tmp_path, monkeypatch):
     (tmp_path / "own").touch()
     monkeypatch.setattr(sys, "platform", "darwin")
