@@ -8,6 +8,7 @@ call. Only a loop that polls makes a varying number of calls.
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import queue
@@ -92,11 +93,14 @@ def _trace_calls(path: str, uncounted: Collection[str]) -> None:
     invoke_unary, start_call, read_responses = (
         sync_client.invoke_unary, sync_client.start_call, sync_client.read_responses,
     )  # fmt: skip
+    numbers = itertools.count()
 
     def record(stub, request) -> int:
         method = stub._method.decode().rpartition("/")[2]
         depth = _clock.depth + (method not in uncounted)
-        text = MessageToString(request, as_one_line=True) if hasattr(request, "DESCRIPTOR") else f"stream {id(stub)}"
+        text = (
+            MessageToString(request, as_one_line=True) if hasattr(request, "DESCRIPTOR") else f"stream {next(numbers)}"
+        )
         with open(path, "a") as file:
             file.write(json.dumps([depth, method, text]) + "\n")
         return depth

@@ -105,7 +105,7 @@ def _read_in_turn(readers: Sequence[Iterator[_Item]], task_counts: Sequence[int]
 
 
 def _read_ahead(reader: Iterator[_Item]) -> Iterator[_Item]:
-    """Open the stream of `reader` now, so that its round trip overlaps with those of the other services."""
+    """Open the stream of `reader` now, so that the round trips of the services overlap."""
     first = start_in_thread(list, itertools.islice(reader, 1))
 
     def read() -> Iterator[_Item]:

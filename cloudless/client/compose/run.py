@@ -5,9 +5,10 @@ The task's workload is always removed afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from cloudless.client.compose import docker_cli
 from cloudless.client.compose.conversion_notes import report_conversion_notes, warn_about_services
@@ -25,8 +26,18 @@ from cloudless.client.compose.placement.large_copies import confirm_large_copy
 from cloudless.client.compose.project_apply import Submission, apply_submission, wait_for_services
 from cloudless.client.compose.project_resources import Values, read_values, store_values
 from cloudless.client.compose.releases.images import select_run_images
-from cloudless.client.compose.releases.run_after_rollback import keep_restored_image, start_rolled_back_dependencies
-from cloudless.client.compose.releases.uploads import build_project, store_new_values, upload_folders, upload_images
+from cloudless.client.compose.releases.run_after_rollback import (
+    keep_restored_image,
+    prefetch_rollbacks,
+    start_rolled_back_dependencies,
+)
+from cloudless.client.compose.releases.uploads import (
+    build_project,
+    refresh_reads,
+    store_new_values,
+    upload_folders,
+    upload_images,
+)
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.deployment_confirmation import (
     confirm_built_databases,
@@ -34,7 +45,7 @@ from cloudless.client.compose.safeguards.deployment_confirmation import (
     require_no_violation,
 )
 from cloudless.client.compose.safeguards.docker_writers import require_no_docker_writer
-from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts
+from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, collect_facts, prefetch_risk_facts
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_tasks.run_volumes import add_run_volumes, convert_run_volumes
 from cloudless.client.compose.service_tasks.temporary_workloads import remove_on_exit, with_unique_name
@@ -44,12 +55,12 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.exec import execute_command
 from cloudless.client.operations.tasks.logs import read_logs
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
+from cloudless.client.operations.workloads.rollout_watch import RolloutWatch
 from cloudless.client.operations.workloads.rollouts import raise_if_blocked
 from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import warn
-from cloudless.client.transport.rpc_catalog import GET_ROLLOUT, GET_TASK
+from cloudless.client.transport.rpc_catalog import GET_TASK
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.compose.convert.inputs_and_outputs import Conversion
 from cloudless.core.compose.plan.manifests import Manifest, copy_manifest
 from cloudless.core.compose.plan.project_workloads import is_stopped
 from cloudless.core.compose.plan.write_conflicts import (
@@ -63,7 +74,6 @@ from cloudless.core.volumes.database_server_identity import find_started_servers
 from cloudless.errors import Conflict, NotFound, PermanentError
 from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
-    GetRolloutRequest,
     GetTaskRequest,
     ReadLogsRequest,
     ResolvedImages,
@@ -125,7 +135,6 @@ def prepare_one_off(invocation: Invocation, prepared: PreparedProject, options: 
     keep_restored_image(invocation.client, prepared, options.service, manifest)
     if not prepared.selection.with_dependencies:
         manifest["spec"].pop("after", None)
-    _warn_about_volumes(invocation.client, prepared.conversion, options.service, manifest)
     return manifest
 
 
@@ -200,23 +209,19 @@ def _starts_server(prepared: PreparedProject, options: RunOptions) -> bool:
     return bool(find_started_servers(args))
 
 
-def _warn_about_volumes(client: Client, conversion: Conversion, service: str, manifest: Manifest) -> None:
+def _warn_about_volumes(service: str, results: Iterable[ApplyResult]) -> None:
     """Report the coordinator's warnings about the volumes of a one-off task.
 
     The warnings matter for every command, because any script could start a second database server.
     """
-    if any("claim" in mount for mount in manifest["spec"].get("volumes", ())):
-        manifests = {service: with_unique_name(manifest, "run")}
-        for result in apply_manifests(client, conversion, manifests, dry_run=True):
-            warn_about_services(
-                {service: [warning for warning in result.warnings if warning.startswith("spec.volumes")]}
-            )
+    for result in results:
+        warn_about_services({service: [warning for warning in result.warnings if warning.startswith("spec.volumes")]})
 
 
 def _start_dependencies(invocation: Invocation, prepared: PreparedProject, options: RunOptions) -> PreparedProject:
     """Review, upload and apply as `up` does, without the service itself. Return the project with its built images."""
     facts, values, dry_run = _review(invocation, prepared, options)
-    prepared, uploads, reviewed_release = _upload(invocation, prepared, facts, values)
+    prepared, uploads, reviewed_release = _upload(invocation, prepared, options.service, facts, values)
     save_record(invocation.client, prepared)
     dependencies = prepared.desired.exclude(options.service)
     for service in start_rolled_back_dependencies(invocation.client, prepared, options.service, options.timeout_s):
@@ -247,7 +252,8 @@ def _review(
     facts = collect_facts(invocation.client, prepared, prepared.desired, services)
     require_no_violation(facts)
     require_no_docker_writer(prepared)
-    dry_run = validate_deployment(invocation.client, prepared, without=options.service)
+    with prefetch_risk_facts(invocation.client, prepared, values):
+        dry_run = validate_deployment(invocation.client, prepared, without=options.service)
     values, secrets = check_values(invocation.client, prepared, values)
     actions = {service: result.action for service, result in dry_run.items()}
     facts = add_risk_facts(invocation.client, prepared, facts, actions, secrets)
@@ -258,12 +264,13 @@ def _review(
 
 
 def _upload(
-    invocation: Invocation, prepared: PreparedProject, facts: SafeguardFacts, values: Values
+    invocation: Invocation, prepared: PreparedProject, service: str, facts: SafeguardFacts, values: Values
 ) -> tuple[PreparedProject, list[PushedArtifact], int | None]:
     """Return the project with its built images, the uploads, and the newest release that was reviewed."""
     store_new_values(invocation.client, prepared.cluster, values)
     with build_project(invocation, prepared) as built:
         prepared = built.prepared
+        refresh_reads(invocation.client, built, partial(prefetch_rollbacks, invocation.client, prepared, service))
         confirm_built_databases(invocation, prepared, facts)
         reviewed_release = review_concurrent_releases(invocation, prepared, prepared.newest_release)
         uploads = upload_images(invocation, built, pending=False)
@@ -286,18 +293,21 @@ def start_one_off(
     client, namespace, manifest = invocation.client, invocation.namespace, with_unique_name(manifest, "run")
     name = manifest["metadata"]["name"]
     causes = WaitCauses(options.timeout_s, outlook="repeat the command once you have removed the cause")
+    watch = RolloutWatch(client, namespace, options.timeout_s)
 
     def poll() -> tuple[bool, Task, str]:
-        task = next(iter(list_tasks(client, namespace, name)), Task())
+        watch.start_round([name])
+        response = watch.read(name)
+        task = Task() if response.workload.summary.pending else next(iter(list_tasks(client, namespace, name)), Task())
         if task.state in ("RUNNING", *TERMINAL_STATES):
             return True, task, ""
-        response = client.call(GET_ROLLOUT, GetRolloutRequest(namespace=namespace, name=name))
         raise_if_blocked(response)
         return False, task, causes.check(response, "; ".join(response.hindrances) or f"{name} is starting")
 
     with remove_on_exit(client, manifest, invocation.hooks):
-        apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
-        task = wait_for(poll, options.timeout_s, f"started: {name}")
+        results = apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
+        _warn_about_volumes(options.service, results)
+        task = wait_for(poll, options.timeout_s, f"started: {name}", lambda: watch.blocked_s)
         if warning := task.observed.folder_warning:
             warn(describe_kept_files(prepared, warning))
         yield task

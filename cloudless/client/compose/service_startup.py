@@ -28,13 +28,14 @@ from cloudless.client.operations.workloads.rollouts import (
 )
 from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
 from cloudless.client.progress import report
+from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
 from cloudless.core.compose.convert.project_converter import convert_project
-from cloudless.core.compose.plan.lifecycle import plan_restart, plan_start
+from cloudless.core.compose.plan.lifecycle import plan_restart, plan_start, plan_stop
 from cloudless.core.compose.plan.observed_state import ObservedProject, ObservedWorkload
-from cloudless.core.compose.plan.project_workloads import has_pending_start, is_stopped
+from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
 from cloudless.core.compose.plan.steps import RestartReason, StartupPlan
 from cloudless.core.compose.project import Project
 from cloudless.core.model import PageError, StartCondition
@@ -79,9 +80,15 @@ def restart_services(
 
 
 def execute_restarts(client: Client, observed: ObservedProject, plan: StartupPlan) -> None:
-    for step in plan.restarts:
-        new_values = step.reason is RestartReason.NEW_VALUES
-        restart_workload(client, observed.services[step.service], new_values=new_values, recreate=step.recreate)
+    """Dependencies restart first, so that their dependents wait for the new tasks."""
+    steps = {step.service: step for step in plan.restarts}
+
+    def restart(workload: ObservedWorkload) -> None:
+        step = steps[get_service_name(workload)]
+        restart_workload(client, workload, new_values=step.reason is RestartReason.NEW_VALUES, recreate=step.recreate)
+
+    for batch in reversed(list(plan_stop(list(observed.services.values())))):
+        map_concurrently(restart, [workload for workload in batch if get_service_name(workload) in steps])
 
 
 def report_reruns(services: Iterable[str]) -> None:

@@ -32,7 +32,6 @@ from cloudless.client.compose.deployed_project import (
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.identity.deployment_record import save_record, save_switch_to_copies
-from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.migration.stored_record import was_handed_back
 from cloudless.client.compose.migration.takeover.choice import decide_takeover
 from cloudless.client.compose.migration.takeover.hostnames import restore_hostnames
@@ -56,8 +55,8 @@ from cloudless.client.compose.releases.memory_kills import warn_about_kills
 from cloudless.client.compose.releases.production_links import warn_about_production_links
 from cloudless.client.compose.releases.rollback import roll_back_failure
 from cloudless.client.compose.releases.uploads import (
-    BuiltProject,
     build_project,
+    refresh_reads,
     store_new_values,
     upload_folders,
     upload_images,
@@ -65,7 +64,6 @@ from cloudless.client.compose.releases.uploads import (
 from cloudless.client.compose.safeguards.anonymous_volumes import confirm_renewal, renew_volumes
 from cloudless.client.compose.safeguards.checkout_changes import review_concurrent_releases
 from cloudless.client.compose.safeguards.common_ports import check_deployment
-from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.compose.safeguards.deployment_confirmation import (
     confirm_built_databases,
     confirm_risks,
@@ -79,7 +77,7 @@ from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
 from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
-from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, prefetch_meanwhile, reuse_reads
+from cloudless.client.transport.read_cache import bypass_cache, prefetch, prefetch_meanwhile, reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -195,7 +193,7 @@ def _upload(invocation: Invocation, review: _Review, options: UpOptions) -> Subm
     store_new_values(client, prepared.cluster, review.values)  # A rejected value is reported before the build.
     with build_project(invocation, prepared, partial(predict_image_nodes, client, prepared)) as built:
         prepared = built.prepared
-        _refresh_reads(client, built)
+        refresh_reads(client, built)
         confirm_built_databases(invocation, prepared, review.facts, review.renewed)
         reviewed_release = review_concurrent_releases(invocation, prepared, prepared.newest_release)
         uploads = upload_images(invocation, built, pending=True)
@@ -211,17 +209,6 @@ def _upload(invocation: Invocation, review: _Review, options: UpOptions) -> Subm
         uploads=uploads,
         reviewed_release=reviewed_release,
         is_undone_on_exit=review.copies_local_data,
-    )
-
-
-def _refresh_reads(client: Client, built: BuiltProject) -> None:
-    """The project may have changed during the questions and the builds."""
-    prepared = built.prepared
-    forget_reads()
-    prefetch(
-        *(partial(read, client, prepared.namespace) for read in (list_releases, list_workloads, read_record)),
-        *(() if prepared.preview else (partial(check_databases, client, prepared, is_built=True),)),
-        *built.list_reads(),
     )
 
 

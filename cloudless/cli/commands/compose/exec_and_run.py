@@ -149,6 +149,7 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params:
     from cloudless.client.compose.deployment.conversion import ServiceSelection
     from cloudless.client.compose.deployment.preparation import prepare_deployment
     from cloudless.client.compose.run import RunOptions
+    from cloudless.client.transport.read_cache import reuse_reads
 
     request = ServiceSelection(
         services=[service],
@@ -169,7 +170,7 @@ def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params:
         timeout_s=params["wait_timeout"],
         assume_yes=params["yes"],
     )
-    with current().client() as client:
+    with current().client() as client, reuse_reads():
         invocation, prepared = prepare_deployment(client, get_project_selection(), request, TerminalHooks())
         ctx.exit(run_once(invocation, prepared, call, interactive=params["interactive"], terminal=not params["no_tty"]))
 

@@ -122,10 +122,12 @@ def stop(services: tuple[str, ...], stop_timeout: int | None, wait_timeout: floa
 @wait_option
 def start(services: tuple[str, ...], wait_timeout: float) -> None:
     """Start stopped or exited services and their dependencies. Changes to the Compose files are not applied."""
+    from cloudless.client.compose.releases.restart_release import RELEASE_READS
     from cloudless.client.compose.service_startup import start_services
+    from cloudless.client.transport.read_cache import reuse_reads
 
-    with current().client() as client:
-        deployed = open_selected_project(client)
+    with current().client() as client, reuse_reads():
+        deployed = open_selected_project(client, *RELEASE_READS)
         with _follow_releases(client, deployed, services, wait_timeout):
             workloads = start_services(client, deployed, services, wait_timeout)
     _show_done(workloads, "started")
@@ -143,11 +145,13 @@ def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> No
     By default, each task stops before its replacement starts. Changes to the Compose files are not applied, but a
     newer image from `compose build`, `compose pull` or `image push` is deployed as a release.
     """
+    from cloudless.client.compose.releases.restart_release import RELEASE_READS
     from cloudless.client.compose.service_startup import restart_services
+    from cloudless.client.transport.read_cache import reuse_reads
 
     project = None if no_deps or not services else get_project_selection().find_project()
-    with current().client() as client:
-        deployed = open_selected_project(client)
+    with current().client() as client, reuse_reads():
+        deployed = open_selected_project(client, *RELEASE_READS)
         with _follow_releases(client, deployed, services, wait_timeout):
             workloads = restart_services(client, deployed, services, project, wait_timeout)
     _show_done(workloads, "restarted")

@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
+from cloudless.client.compose.identity.project_metadata import read_record
 from cloudless.client.compose.project_resources import (
     Values,
     build_images,
@@ -27,10 +29,13 @@ from cloudless.client.compose.project_resources import (
     store_values,
     warn_about_unavailable_images,
 )
+from cloudless.client.compose.releases.history import list_releases
+from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.read_cache import forget_reads, prefetch
 from cloudless.client.transport.rpc_catalog import SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
@@ -97,6 +102,18 @@ def build_project(
             platforms.check_pushed(client, prepared.conversion.manifests, replaced=images)
             platforms.check_local(pusher, images)
         yield BuiltProject(prepared=prepared, images=images, built=built, pusher=pusher)
+
+
+def refresh_reads(client: Client, built: BuiltProject, *other_reads: Callable[[], object]) -> None:
+    """The project may have changed during the questions and the builds."""
+    prepared = built.prepared
+    forget_reads()
+    prefetch(
+        *(partial(read, client, prepared.namespace) for read in (list_releases, list_workloads, read_record)),
+        *(() if prepared.preview else (partial(check_databases, client, prepared, is_built=True),)),
+        *built.list_reads(),
+        *other_reads,
+    )
 
 
 def upload_images(invocation: Invocation, project: BuiltProject, *, pending: bool) -> list[PushedArtifact]:
