@@ -159,8 +159,8 @@ def read_archive(files: ChangedFiles) -> Iterator[bytes]:
                 yield from _read_content(files.upper_dir + path)
                 if padding := -member.size % tarfile.BLOCKSIZE:
                     yield bytes(padding)
-    except OSError as error:  # The HTTP client would report it as a broken connection.
-        raise tarfile.ReadError(str(error)) from error
+    except OSError as error:  # Even as a cause, this error would count as a broken connection to Docker.
+        raise tarfile.ReadError(str(error)) from None
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
