@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from cloudless.adapters.data_location.move import DataMover
 from cloudless.adapters.host.import_tuning import compact_imports, omit_charset_detection
 from cloudless.adapters.host.malloc_tuning import limit_arenas, trim_heap_periodically
-from cloudless.agent.exit_deadline import ExitDeadline
+from cloudless.agent.state.exit_deadline import ExitDeadline
 from cloudless.errors import StartupError, exit_code_of
 from cloudless.observability.logs import report_fatal_error
 from cloudless.observability.telemetry_setup import start_observability

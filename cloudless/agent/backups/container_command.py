@@ -76,17 +76,17 @@ async def _start(executor: DockerExecutor, start: StartRequest) -> None:
 async def _remove(executor: DockerExecutor, start: StartRequest) -> None:
     try:
         async with asyncio.timeout(REMOVE_TIMEOUT_S):
-            await executor.stop(start.task_id, start.attempt, grace_s=0)
             with suppress(NotFound):
-                await _wait_for_exit(executor, start)
+                await _kill(executor, start)
             await executor.remove(start.task_id)
     except (ExecutorError, TimeoutError) as error:
         logger.warning("cannot remove the container of {} until the agent restarts: {!r}", start.task_id, error)
 
 
-async def _wait_for_exit(executor: DockerExecutor, start: StartRequest) -> None:
-    """Repeat the wait, which depends on Docker's events. An agent that is shutting down no longer receives them."""
+async def _kill(executor: DockerExecutor, start: StartRequest) -> None:
+    """Repeat the stop and the wait, because an agent's shutdown cancels the pending stops and ends Docker's events."""
     while True:
+        await executor.stop(start.task_id, start.attempt, grace_s=0)
         with suppress(TimeoutError):
             async with asyncio.timeout(EXIT_POLL_S):
                 await executor.wait(start.task_id, start.attempt)

@@ -7,7 +7,8 @@ from tests.waiting import DEADLINE_S
 
 AGENT = """
 import asyncio, sys, threading
-from cloudless.agent import exit_deadline, main, runtime
+from cloudless.agent import main, runtime
+from cloudless.agent.state import exit_deadline
 
 async def run_agent(settings, before_cleanup):
     asyncio.get_running_loop().run_in_executor(None, threading.Event().wait)

@@ -9,11 +9,12 @@ from cloudless.agent.backups.container_command import run_container
 from tests.harness.virtual_time import eventually, virtually
 
 
+@pytest.mark.parametrize("canceled_stops", [0, 1])
 @virtually
-async def test_the_container_is_removed_although_the_shutdown_has_ended_dockers_events():
+async def test_the_container_is_removed_although_the_shutdown_has_closed_the_executor(canceled_stops):
     async def wait(task_id, attempt):
         """The container exits a second after its stop, and no event announces that."""
-        if not stopped_at_s or loop.time() < stopped_at_s[0] + 1:
+        if len(stopped_at_s) <= canceled_stops or loop.time() < stopped_at_s[canceled_stops] + 1:
             await asyncio.Event().wait()
 
     loop, stopped_at_s = asyncio.get_running_loop(), []
@@ -25,4 +26,4 @@ async def test_the_container_is_removed_although_the_shutdown_has_ended_dockers_
     with pytest.raises(asyncio.CancelledError):
         await command
     executor.remove.assert_awaited_once_with("t")
-    assert loop.time() - stopped_at_s[0] < 2
+    assert loop.time() - stopped_at_s[canceled_stops] < 2
