@@ -24,9 +24,11 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from configparser import RawConfigParser
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from cloudless.cli.install.environments import ENVIRONMENTS, NAME_PREFIX, STAGED
 from cloudless.cli.machines.libraries import INSTALL_LIBRARIES, read_tested_versions
@@ -44,6 +46,7 @@ TAKE_LOCK = f'if command -v flock >/dev/null; then exec 9<"$(dirname {PROGRAMS_D
 RESTIC_DIR = str(SYSTEM_ROOT.with_name("restic") / "uploaded")
 """A directory in the download cache, where coordinators and agents search for restic."""
 WITH_ETCD = "+etcd"
+_PACKING_THREADS = 4
 _PIP_INDEX_SETTINGS = ("INDEX_URL", "EXTRA_INDEX_URL", "TRUSTED_HOST", "PROXY")
 """The pip settings that configure the package index. Local paths are omitted because they are useless on other hosts.
 """
@@ -186,23 +189,26 @@ class Bundle:
 
 def make_bundle(environ: Mapping[str, str], etcd: Path | None, restic: Path | None) -> Bundle:
     """Build the installation archive. `etcd` and `restic` are the paths of the binaries to include, if any."""
-    with tempfile.TemporaryDirectory() as name:
+    with tempfile.TemporaryDirectory() as name, ThreadPoolExecutor(_PACKING_THREADS) as pool:
         directory = Path(name)
-        own_wheel = write_own_wheel(directory)
+        jobs: list[Future[Any]] = []
+        if etcd is not None:
+            jobs.append(pool.submit(_pack_etcd, directory / "etcd.tar.gz", etcd))
+        if restic is not None:
+            jobs.append(pool.submit(_pack_restic, directory / "restic.gz", restic))
         libraries = find_libraries()
         for library in libraries.values():
             if is_linux() or is_portable(library):
-                write_wheel(directory, library)
+                jobs.append(pool.submit(write_wheel, directory, library))
+        own_wheel = write_own_wheel(directory)
         (directory / "install.sh").write_text(INSTALL_SCRIPT)
         pins = sorted(f"{library.metadata['Name']}=={library.version}\n" for library in libraries.values())
         (directory / "client.txt").write_text("".join(pins))
         (directory / "tested.txt").write_text(read_tested_versions())
         if index := pip_settings(environ):
             (directory / "pip.conf").write_text(index)
-        if etcd is not None:
-            _pack_etcd(directory / "etcd.tar.gz", etcd)
-        if restic is not None:
-            (directory / "restic.gz").write_bytes(gzip.compress(restic.read_bytes(), compresslevel=1))
+        for job in jobs:
+            job.result()
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
             archive.add(directory, arcname=".", filter=_as_root)
@@ -221,6 +227,10 @@ def _pack_etcd(path: Path, etcd: Path) -> None:
         for program in (etcd.resolve().with_name(name) for name in PROGRAMS):
             if program.is_file():
                 archive.add(program, arcname=program.name)
+
+
+def _pack_restic(path: Path, restic: Path) -> None:
+    path.write_bytes(gzip.compress(restic.read_bytes(), compresslevel=1))
 
 
 def pip_settings(environ: Mapping[str, str]) -> str:
