@@ -78,11 +78,13 @@ def _prepare_project(
         initial_hostnames=_map_initial_hostnames(cluster.observed),
     )
     reverted = list_reverted_images(cluster.history) if selection.rebuild_reverted else set()
-    candidates = convert_selection(inputs).conversion.prerequisites.builds.values()
+    desired = convert_selection(inputs)
+    candidates = desired.conversion.prerequisites.builds.values()
     builds = [build for build in candidates if _needs_build(build, selection, cluster.inventory, reverted)]
     unbuilt = [build.service for build in builds]
     inputs = replace(inputs, facts=conversion_inputs.add_image_ports(facts, project, cluster.deployed, unbuilt))
-    desired = convert_selection(inputs)
+    if inputs.facts != facts:
+        desired = convert_selection(inputs)
     require_accepted(desired.conversion)
     source = build_source(project.inputs, desired.conversion.manifests, cluster.last_source)
     return PreparedProject(

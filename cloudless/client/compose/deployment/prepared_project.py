@@ -75,6 +75,8 @@ class PreparedProject:
     def with_built_images(self) -> PreparedProject:
         """Convert the project again, because the ports that its new images expose may change the routes."""
         facts = conversion_inputs.add_image_ports(self.inputs.facts, self.project, self.cluster.deployed, unbuilt=())
+        if facts == self.inputs.facts:
+            return self
         inputs = replace(self.inputs, facts=facts)
         desired = convert_selection(inputs)
         require_accepted(desired.conversion)
