@@ -195,13 +195,42 @@ def build(
     if builder is Builder.LEGACY:
         return _run_legacy_build(service, arguments, dockerfile, environment, output_fd)
     if builder is Builder.BUILT_IN:
-        return _run_build(service, _drop_cache_exports(service, arguments), dockerfile, environment, output_fd)
+        command = ("build", *_drop_cache_exports(service, arguments))
+        return _run_build(service, command, dockerfile, environment, output_fd)
+    result = _run_buildx(service, ("build",), arguments, dockerfile, environment, output_fd)
+    _require_loaded(service, arguments[1], result)
+
+
+def bake(images: Mapping[str, str], definition: str, variables: Mapping[str, str], output_fd: int | None) -> None:
+    """Like `build`, for several targets of a Bake file. `images` maps each target to its image. This needs buildx."""
+    forget_inspections()
+    environment = _build_environment(Builder.BUILDX, variables)
+    environment["BUILDX_BAKE_ENTITLEMENTS_FS"] = "0"  # A build context may be outside the working directory.
+    if not environment.get("BUILDX_BUILDER"):  # `docker build` ignores the builder that `docker buildx use` selects.
+        environment["BUILDX_BUILDER"] = run("context", "show").strip()
+    arguments = ("--file=-", "--", *images)
+    results = _run_buildx(" or ".join(images), ("buildx", "bake"), arguments, definition, environment, output_fd)
+    for target, image in images.items():
+        _require_loaded(target, image, results.get(target, {}))
+
+
+def _run_buildx(
+    service: str,
+    command: Sequence[str],
+    arguments: Sequence[str],
+    stdin_text: str,
+    environment: Mapping[str, str],
+    output_fd: int | None,
+) -> dict[str, Any]:
+    """Return the metadata of the result."""
     # The file is not in a subdirectory, which a Docker client with a private /tmp, such as the snap, would not find.
     with tempfile.NamedTemporaryFile(prefix="cloudless-build-", suffix=".json") as file:
-        metadata = Path(file.name)
         # Without `--load`, all drivers except `docker` leave the result in their build cache.
-        _run_build(service, ("--load", f"--metadata-file={metadata}", *arguments), dockerfile, environment, output_fd)
-        _require_loaded(service, arguments[1], _read_built_ids(metadata))
+        options = ("--load", f"--metadata-file={file.name}")
+        _run_build(service, (*command, *options, *arguments), stdin_text, environment, output_fd)
+        with suppress(OSError, ValueError):
+            return dict(json.loads(Path(file.name).read_bytes()))
+    return {}
 
 
 def _build_environment(builder: Builder, variables: Mapping[str, str]) -> dict[str, str]:
@@ -217,7 +246,7 @@ def _run_legacy_build(
 ) -> None:
     supported = _drop_cache_exports(service, legacy_builder.adapt_arguments(service, arguments, dockerfile))
     try:
-        _run_build(service, ("--force-rm", *supported), dockerfile, environment, output_fd)
+        _run_build(service, ("build", "--force-rm", *supported), dockerfile, environment, output_fd)
     except UserError as error:
         error.hint = f"see Docker's output for the cause. If the build needs BuildKit, {legacy_builder.INSTALL_BUILDX}"
         raise
@@ -231,15 +260,9 @@ def _drop_cache_exports(service: str, arguments: Sequence[str]) -> list[str]:
     return supported
 
 
-def _read_built_ids(metadata: Path) -> set[str]:
-    """Return the IDs that the result of a build has in the containerd image store and in the classic image store."""
-    with suppress(OSError, ValueError):
-        result = json.loads(metadata.read_bytes())
-        return {result[key] for key in ("containerimage.digest", "containerimage.config.digest") if key in result}
-    return set()
-
-
-def _require_loaded(service: str, image: str, built_ids: set[str]) -> None:
+def _require_loaded(service: str, image: str, metadata: Mapping[str, Any]) -> None:
+    """The result of a build has different IDs in the containerd image store and in the classic image store."""
+    built_ids = {metadata[key] for key in ("containerimage.digest", "containerimage.config.digest") if key in metadata}
     if built_ids and (find_image(image) or {}).get("Id") not in built_ids:
         raise Conflict(
             f"the local image {image} is not the image that was just built for {service}",
@@ -248,10 +271,10 @@ def _require_loaded(service: str, image: str, built_ids: set[str]) -> None:
 
 
 def _run_build(
-    service: str, arguments: Sequence[str], dockerfile: str, environment: Mapping[str, str], output_fd: int | None
+    service: str, arguments: Sequence[str], stdin_text: str, environment: Mapping[str, str], output_fd: int | None
 ) -> None:
     last_lines: deque[str] = deque(maxlen=FAILED_BUILD_LINES_MAX)
-    with _start_build(service, arguments, dockerfile, environment, output_fd) as process, on_cancel(process.terminate):
+    with _start_build(service, arguments, stdin_text, environment, output_fd) as process, on_cancel(process.terminate):
         try:
             for line in process.stdout or ():
                 last_lines.append(line.decode(errors="replace").rstrip())
@@ -268,15 +291,15 @@ def _run_build(
 
 
 def _start_build(
-    service: str, arguments: Sequence[str], dockerfile: str, environment: Mapping[str, str], output_fd: int | None
+    service: str, arguments: Sequence[str], stdin_text: str, environment: Mapping[str, str], output_fd: int | None
 ) -> subprocess.Popen[bytes]:
     output = subprocess.PIPE if output_fd is None else output_fd
     with tempfile.TemporaryFile() as stdin:  # Writing to a pipe could block while the output is not being read.
-        stdin.write(dockerfile.encode())
+        stdin.write(stdin_text.encode())
         stdin.seek(0)
         try:
             return subprocess.Popen(
-                ["docker", "build", *arguments], stdin=stdin, stdout=output, stderr=subprocess.STDOUT, env=environment
+                ["docker", *arguments], stdin=stdin, stdout=output, stderr=subprocess.STDOUT, env=environment
             )
         except OSError as error:
             raise UserError(

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from cloudless.client.compose import docker_cli
 from cloudless.client.compose.deployed_project import list_volumes, read_deployed_project
 from cloudless.client.compose.observation import to_observed_project
 from cloudless.client.compose.placement.conversion_facts import read_deployed_services
+from cloudless.client.compose.placement.local_node import find_local_node
 from cloudless.client.compose.project_resources import read_inventory
 from cloudless.client.operations.artifacts.artifact_inspection import read_architecture
 from cloudless.client.operations.artifacts.image_push import ImagePusher
@@ -40,7 +41,7 @@ class ImagePlatforms:
     def __init__(
         self,
         specs: Mapping[str, WorkloadSpec],
-        nodes: Iterable[node_pb2.Node],
+        nodes: Sequence[node_pb2.Node],
         observed: ObservedProject,
         facts: DeploymentFacts,
         inventory: Inventory,
@@ -48,6 +49,12 @@ class ImagePlatforms:
         self._users = map_image_users(specs, list(map(_decode_node, nodes)), observed, facts)
         self._namespace = observed.namespace
         self._inventory = inventory
+        self._nodes = nodes
+
+    @property
+    def builds_concurrently(self) -> bool:
+        """On a node, concurrent builds could take the memory of the running services."""
+        return not find_local_node(self._nodes).is_certain
 
     def add_to_builds(self, builds: Iterable[Build]) -> list[Build]:
         return [add_platform(build, self._users.get(normalize_image(build.image), ())) for build in builds]

@@ -6,14 +6,13 @@ is written anywhere.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from cloudless.client.compose import docker_cli
 from cloudless.client.compose.deployed_project import DeployedProject, read_deployed_project
 from cloudless.client.compose.folder_versions import read_version
-from cloudless.client.compose.hooks import Hooks
 from cloudless.client.compose.local_images import ImageOrigin, detect_origin
 from cloudless.client.compose.writable_folders.unreadable_files import (
     build_unavailable_error,
@@ -34,7 +33,6 @@ from cloudless.client.transport.rpc_catalog import LIST_CONFIGS, LIST_SECRETS, S
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Build, Conversion, Folder, Prerequisites, SecretOrConfig
-from cloudless.core.compose.plan.builds import group_builds
 from cloudless.core.compose.plan.inventory import Inventory, list_contents
 from cloudless.core.compose.plan.manifests import list_values
 from cloudless.core.compose.project_record import RECORD_CONFIG
@@ -144,33 +142,6 @@ def push_folders(
 def has_unreadable_files(folder: Folder) -> bool:
     """Return whether the current user cannot read some of the files or subdirectories that would be pushed."""
     return bool(list_unreadable_paths(folder))
-
-
-def build_images(
-    builds: Iterable[Build],
-    variables: Mapping[str, str],
-    hooks: Hooks,
-    options: Sequence[str] = (),
-    before_next_build: Callable[[str], None] = lambda image: None,
-) -> list[str]:
-    """Build the images sequentially and return their names. `options` is passed to `docker build`.
-
-    Services whose builds differ only in the image name share one build. Between two builds, `before_next_build`
-    receives the name of the image that was just built.
-    """
-    images: list[str] = []
-    for group in group_builds(builds):
-        if images:
-            before_next_build(images[-1])
-        services, names = ", ".join(build.service for build in group), [build.image for build in group]
-        report(f"building {services}")
-        *arguments, dashes, context = group[0].arguments
-        tags = [f"--tag={name}" for name in dict.fromkeys(names) if name != names[0]]
-        command = (*arguments, *tags, *options, dashes, context)
-        docker_cli.build(services, command, group[0].dockerfile, variables, hooks.build_output_fd)
-        forget_reads()
-        images += names
-    return list(dict.fromkeys(images))
 
 
 def list_local_images(conversion: Conversion, inventory: Inventory) -> list[str]:

@@ -41,9 +41,10 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.cli.output.formats import show_done
     from cloudless.client.compose.identity.project_name_conflicts import open_project
+    from cloudless.client.compose.image_builds import build_images
     from cloudless.client.compose.image_conversion import convert_images
     from cloudless.client.compose.image_platforms import read_platforms
-    from cloudless.client.compose.project_resources import build_images, push_images
+    from cloudless.client.compose.project_resources import push_images
     from cloudless.client.compose.releases.previews import resolve_preview
 
     if get_project_selection().preview:  # A build argument can contain its URL.
@@ -63,7 +64,13 @@ def build(services: tuple[str, ...], arguments: tuple[str, ...], push: bool, **p
         with current().client() as client:
             open_project(client, get_project_selection(), project)
             platforms = read_platforms(client, conversion.namespace, conversion)
-            images = build_images(platforms.add_to_builds(builds), project.variables, TerminalHooks(), options)
+            images = build_images(
+                platforms.add_to_builds(builds),
+                project.variables,
+                TerminalHooks(),
+                options,
+                concurrently=platforms.builds_concurrently,
+            )
             with clean_up_before_termination(), platforms.create_pusher(client) as pusher:
                 platforms.check_local(pusher, images)
                 push_images(pusher, images)

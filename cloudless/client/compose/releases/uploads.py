@@ -17,9 +17,9 @@ from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
 from cloudless.client.compose.deployment.invocation import Invocation
 from cloudless.client.compose.deployment.prepared_project import PreparedProject
 from cloudless.client.compose.identity.project_metadata import read_record
+from cloudless.client.compose.image_builds import build_images
 from cloudless.client.compose.project_resources import (
     Values,
-    build_images,
     has_local_copy,
     list_images_to_push,
     push_folders,
@@ -78,10 +78,10 @@ def build_project(
     prepared: PreparedProject,
     list_task_nodes: Callable[[str], Iterable[str]] = lambda image: (),
 ) -> Iterator[BuiltProject]:
-    """Build the images and export each during the next build. The `with` block uploads them.
+    """Build the images, and export the finished ones during the next build.
 
-    It runs only after all builds and platform checks have succeeded. Otherwise, a later `up` without `--build` would
-    deploy a mix of old and new images.
+    The `with` block uploads them. It runs only after all builds and platform checks have succeeded. Otherwise, a later
+    `up` without `--build` would deploy a mix of old and new images.
     """
     client, inventory = invocation.client, prepared.cluster.inventory
     report_lost_images(prepared.builds, inventory)
@@ -93,7 +93,14 @@ def build_project(
         platforms.create_pusher(client, list_task_nodes) as pusher,
     ):
         with invocation.stopwatch.measure("build"):
-            built = build_images(builds, prepared.project.variables, invocation.hooks, (), pusher.start_export)
+            built = build_images(
+                builds,
+                prepared.project.variables,
+                invocation.hooks,
+                (),
+                pusher.start_export,
+                concurrently=platforms.builds_concurrently,
+            )
         if built:
             prepared = prepared.with_built_images()
         with invocation.stopwatch.measure("push"):

@@ -226,7 +226,7 @@ def test_a_shared_ci_directory_does_not_make_two_repositories_the_same_project(c
 
 
 def test_a_project_that_was_deployed_during_the_build_is_not_replaced(checkout, cluster, coordinator, monkeypatch):
-    def deploy_first(*_):
+    def deploy_first(*_, **options):
         monkeypatch.setattr(uploads, "build_images", build_images)
         cluster.configs, cluster.workloads = first
         return []

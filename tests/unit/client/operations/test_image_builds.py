@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.client.compose import docker_cli, local_images
-from cloudless.client.compose.project_resources import build_images
+from cloudless.client.compose.image_builds import build_images
 from cloudless.client.operations.artifacts import docker_socket
 from cloudless.core.compose.convert.inputs_and_outputs import Build
 from cloudless.errors import Conflict, UserError
