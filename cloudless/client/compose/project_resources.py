@@ -135,6 +135,7 @@ def push_folders(
                     raise build_unavailable_error(folder) from error
             report_push_warnings(pushed)
             uploads.append(pushed)
+    if uploads:
         forget_reads()  # Reading a large folder takes a while.
     return uploads
 

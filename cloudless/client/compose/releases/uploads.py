@@ -31,7 +31,7 @@ from cloudless.client.compose.project_resources import (
 )
 from cloudless.client.compose.releases.history import list_releases
 from cloudless.client.compose.safeguards.database_changes import check_databases
-from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
+from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, list_pushed
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.transport.concurrency import map_concurrently
@@ -63,7 +63,11 @@ class BuiltProject:
         inventory = self.prepared.cluster.inventory
         changed = [image for image in self.images if not has_local_copy(image, inventory)]
         reads: list[Callable[[], object]] = [partial(self.pusher.find_layers, image) for image in changed[:1]]
-        return [self.pusher.list_images, *reads] if self.images else []
+        if self.images:
+            reads.append(self.pusher.list_images)
+        if self.prepared.conversion.prerequisites.folders:
+            reads.append(partial(list_pushed, self.pusher.client, self.prepared.namespace))
+        return reads
 
 
 def store_new_values(client: Client, cluster: ClusterFacts, values: Values) -> None:
