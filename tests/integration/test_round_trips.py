@@ -38,6 +38,16 @@ def deploy(shell, service_count):
     shell.compose("up", "-d")
 
 
+def add_files(shell):
+    """Add a service with two folders and three secrets."""
+    for name in ("a/file", "b/file", "x", "y", "z"):
+        shell.write(name, name)
+    files = 'volumes: ["./a:/a:ro", "./b:/b:ro"], secrets: [x, y, z]'
+    service = f'  files: {{image: "{IMAGE}", command: sleep 999, {QUICK}, {files}}}\n'
+    text = (shell.folder / "compose.yaml").read_text().replace("services:\n", f"services:\n{service}")
+    shell.write("compose.yaml", text + "secrets: {x: {file: x}, y: {file: y}, z: {file: z}}\n")
+
+
 @pytest.mark.parametrize("service_count", [1, 20])
 def test_calls_do_not_wait_for_each_other_or_repeat(shell, service_count):
     deploy(shell, service_count)
@@ -53,3 +63,19 @@ def test_calls_do_not_wait_for_each_other_or_repeat(shell, service_count):
     run = trace_command(shell, "compose", "run", "-T", "--no-deps", "s0", "true", uncounted=POLLS)
     assert run.depth <= 8  # One of these is needed only if the cluster changes during the first reads.
     assert SINGLE_READS.isdisjoint(run.list_repeated())
+
+    assert trace_command(shell, "up").depth <= 11
+    assert trace_command(shell, "plan").depth <= 3
+
+    add_files(shell)
+    release = trace_command(shell, "up", uncounted=["GetRollout", "ListReleases"])
+    assert "created release 2" in release.output
+    assert release.depth <= 22
+    unchanged = trace_command(shell, "up")
+    assert unchanged.depth <= 15
+    assert "PushArtifact" not in {call.method for call in unchanged.calls}
+    assert SINGLE_READS.isdisjoint(unchanged.list_repeated())
+
+    polls = ["GetRollout", "ListWorkloads", "ListTasks", "ListNodes"]
+    assert trace_command(shell, "rollback", uncounted=polls).depth <= 7
+    assert trace_command(shell, "compose", "down", uncounted=polls).depth <= 5

@@ -28,6 +28,7 @@ from cloudless.client.operations.artifacts.artifact_push import (
 )
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.progress import report, report_step, warn
+from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.read_cache import forget_reads
 from cloudless.client.transport.rpc_catalog import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
@@ -96,14 +97,22 @@ def read_values(needs: Prerequisites) -> Values:
     return values
 
 
-def store_values(client: Client, namespace: str, values: Values, inventory: Inventory) -> None:
-    for (kind, name), value in values.items():
-        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": value, "no_rollout": True}
-        response: SetSecretResponse | SetConfigResponse
+def send_values(
+    client: Client, namespace: str, values: Values, *, pending: bool = False
+) -> dict[tuple[Kind, str], SetSecretResponse | SetConfigResponse]:
+    def send(key: tuple[Kind, str]) -> SetSecretResponse | SetConfigResponse:
+        kind, name = key
+        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": values[key]}
+        fields |= {"no_rollout": True, "pending": pending}
         if kind is Kind.SECRET:
-            response = client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
-        else:
-            response = client.call(SET_CONFIG, SetConfigRequest(**fields))
+            return client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
+        return client.call(SET_CONFIG, SetConfigRequest(**fields))
+
+    return dict(zip(values, map_concurrently(send, values), strict=True))
+
+
+def store_values(client: Client, namespace: str, values: Values, inventory: Inventory) -> None:
+    for (kind, name), response in send_values(client, namespace, values).items():
         if response.created:
             result = f"replaced (version {response.version})" if inventory.has_value(kind, name) else "stored"
             report(f"{kind.value} {name} {result}")

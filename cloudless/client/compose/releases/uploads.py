@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 from cloudless.client.compose.deployed_project import list_workloads
 from cloudless.client.compose.deployment.cluster_facts import ClusterFacts
@@ -26,6 +25,7 @@ from cloudless.client.compose.project_resources import (
     push_images,
     report_lost_images,
     report_shadowed_images,
+    send_values,
     store_values,
     warn_about_unavailable_images,
 )
@@ -34,16 +34,12 @@ from cloudless.client.compose.safeguards.database_changes import check_databases
 from cloudless.client.operations.artifacts.artifact_push import PushedArtifact, list_pushed
 from cloudless.client.operations.artifacts.docker_socket import reuse_inspections
 from cloudless.client.operations.artifacts.image_push import ImagePusher
-from cloudless.client.transport.concurrency import map_concurrently
 from cloudless.client.transport.read_cache import forget_reads, prefetch
-from cloudless.client.transport.rpc_catalog import SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.names import normalize_image
 from cloudless.core.compose.convert.inputs_and_outputs import Folder
-from cloudless.core.keys import Kind
 from cloudless.core.model import ArtifactKind
 from cloudless.rpc.v1.common_pb2 import Upload
-from cloudless.rpc.v1.secret_pb2 import SetConfigRequest, SetConfigResponse, SetSecretRequest, SetSecretResponse
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,9 +59,7 @@ class BuiltProject:
         inventory = self.prepared.cluster.inventory
         changed = [image for image in self.images if not has_local_copy(image, inventory)]
         reads: list[Callable[[], object]] = [partial(self.pusher.find_layers, image) for image in changed[:1]]
-        if self.images:
-            reads.append(self.pusher.list_images)
-        if self.prepared.conversion.prerequisites.folders:
+        if self.images or self.prepared.conversion.prerequisites.folders:
             reads.append(partial(list_pushed, self.pusher.client, self.prepared.namespace))
         return reads
 
@@ -145,19 +139,12 @@ def upload_folders(
 
 def upload_values(client: Client, namespace: str, values: Values) -> list[Upload]:
     """Store the changed secrets and configs as pending versions."""
-
-    def upload(key: tuple[Kind, str]) -> Upload | None:
-        kind, name = key
-        fields: dict[str, Any] = {"namespace": namespace, "name": name, "value": values[key]}
-        fields |= {"no_rollout": True, "pending": True}
-        response: SetSecretResponse | SetConfigResponse
-        if kind is Kind.SECRET:
-            response = client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
-        else:
-            response = client.call(SET_CONFIG, SetConfigRequest(**fields))
-        return Upload(kind=kind.value, name=name, version=str(response.version)) if response.pending else None
-
-    return [result for result in map_concurrently(upload, values) if result is not None]
+    responses = send_values(client, namespace, values, pending=True)
+    return [
+        Upload(kind=kind.value, name=name, version=str(response.version))
+        for (kind, name), response in responses.items()
+        if response.pending
+    ]
 
 
 def upload_again(

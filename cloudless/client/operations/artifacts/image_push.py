@@ -112,7 +112,7 @@ class ImagePusher:
         with suppress(CloudlessError):
             name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
             local = self._inspect(name)
-            if (name, local.id) not in self.list_images():
+            if (name, local.id) not in self._list_images():
                 found = self._find_layers(name, local)
                 self._worker = self._worker or BackgroundWorker()
                 self._worker.submit(f"export {image}", lambda: self._prepare_export(local, found))
@@ -169,11 +169,6 @@ class ImagePusher:
         """Export an image, and return the architecture that `push` would upload. The cluster does not change."""
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         return self._get_export(name, self._inspect(name)).image.architecture
-
-    def list_images(self) -> dict[tuple[str, str], pb.Artifact]:
-        """Return the images of the namespace, by name and image ID."""
-        request = pb.ListArtifactsRequest(namespace=self._namespace, kind=ARTIFACT_KIND_IMAGE)
-        return {(image.name, image.image_id): image for image in self.client.call(LIST_ARTIFACTS, request).artifacts}
 
     def find_layers(self, image: str) -> pb.FindImageLayersResponse:
         """Return the layers of a local image that the cluster has."""
@@ -312,8 +307,12 @@ class ImagePusher:
 
     @cached_property
     def _existing_images(self) -> dict[tuple[str, str], pb.Artifact]:
-        """The images of the namespace before the first push."""
-        return self.list_images()
+        """The images of the namespace before the first push, by name and image ID."""
+        return self._list_images()
+
+    def _list_images(self) -> dict[tuple[str, str], pb.Artifact]:
+        listed = self.client.call(LIST_ARTIFACTS, pb.ListArtifactsRequest(namespace=self._namespace)).artifacts
+        return {(image.name, image.image_id): image for image in listed if image.kind == ARTIFACT_KIND_IMAGE}
 
     @cached_property
     def _node_architectures(self) -> dict[str, str]:
