@@ -21,7 +21,7 @@ def derive_name_from_target(target: str, host_name: str = "") -> str:
     return derive_node_id(f"{host_name[:20] or 'node'}-{address.replace('.', '-')}")
 
 
-def rename_namesakes(machines: Sequence[Machine], cluster: Membership | None) -> None:
+def rename_duplicates(machines: Sequence[Machine], cluster: Membership | None) -> None:
     """Name each new host after its SSH target if another host has the same host name.
 
     Installed hosts count too, so that repeating an interrupted command selects the same names.
@@ -30,10 +30,10 @@ def rename_namesakes(machines: Sequence[Machine], cluster: Membership | None) ->
     for machine, host in hosts:
         if host.installed or host.former or machine.id != host.name:
             continue
-        namesakes = [other for peer, other in hosts if peer is not machine and host.name in (other.name, peer.id)]
-        if any(other.instance == host.instance for other in namesakes):
+        duplicates = [other for peer, other in hosts if peer is not machine and host.name in (other.name, peer.id)]
+        if any(other.instance == host.instance for other in duplicates):
             continue  # One host was listed twice, which is rejected.
-        is_shared = bool(namesakes) or (cluster is not None and _is_used_elsewhere(cluster, machine))
+        is_shared = bool(duplicates) or (cluster is not None and _is_used_elsewhere(cluster, machine))
         if is_shared and (name := derive_name_from_target(machine.ssh.target, host.name)) not in ("", machine.id):
             machine.report(f"another host also has the name {host.name}, so this host is named {name}")
             machine.id = name

@@ -30,7 +30,7 @@ from cloudless.cli.machines.admin_login import sign_in_to_new_cluster
 from cloudless.cli.machines.client_addresses import remember_client_addresses
 from cloudless.cli.machines.install_bundle import Bundle
 from cloudless.cli.machines.membership import Membership, query_membership
-from cloudless.cli.machines.name_conflicts import check_name, derive_name_from_target, rename_namesakes
+from cloudless.cli.machines.name_conflicts import check_name, derive_name_from_target, rename_duplicates
 from cloudless.cli.machines.public_addresses import find_public_addresses, store_public_address
 from cloudless.cli.machines.remote_host import Machine
 from cloudless.cli.machines.remote_install import (
@@ -94,7 +94,7 @@ class Provisioner:
         if outage is not None:
             self._repair_coordinators(outage)
         if not self.request.name:
-            rename_namesakes(self.machines, self.membership)
+            rename_duplicates(self.machines, self.membership)
 
     def check_hosts(self) -> None:
         self._reject_duplicate_names()
