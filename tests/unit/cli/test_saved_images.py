@@ -189,7 +189,7 @@ def test_after_a_push_of_the_wrong_platform_the_right_one_is_pushed_despite_the_
     listed = ListArtifactsResponse()
 
     def push_tree(client, begin, tree):
-        listed.artifacts.add(name=begin.name, image_id=begin.image_id, replicated=True)
+        listed.artifacts.add(kind=begin.kind, name=begin.name, image_id=begin.image_id, replicated=True)
         return artifact_push.PushedArtifact(kind=None, namespace="default", name=begin.name, digest="", changed=True)
 
     monkeypatch.setattr(image_push, "push_tree", push_tree)
