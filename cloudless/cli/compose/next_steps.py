@@ -26,10 +26,8 @@ from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
 
 
 def prefetch_closing_lines(client: Client, namespace: str, *, with_next_steps: bool) -> None:
-    reads = [partial(read, client, namespace) for read in (list_backups, warn_about_maintenance)]
-    if with_next_steps:
-        reads += [partial(list_targets, client), partial(list_destinations, client)]
-    prefetch(*reads)
+    suggestions = (partial(list_targets, client), partial(list_destinations, client)) if with_next_steps else ()
+    prefetch(partial(list_backups, client, namespace), partial(warn_about_maintenance, client, namespace), *suggestions)
 
 
 def describe_next_steps(
