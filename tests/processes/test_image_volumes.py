@@ -406,6 +406,7 @@ async def test_other_workloads_restart_with_the_files_of_their_image(node):
 async def test_the_status_says_when_a_new_image_has_discarded_the_files_of_a_compose_service(node):
     await node.boot()
     await node.run("t1", keeps_image_volumes=True)
+    node.sh("t1", "echo cached >/cache")
     import_image(node.docker, files=["seed"])
     await node.crash("t1")
     assert (
