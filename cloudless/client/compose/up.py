@@ -77,7 +77,7 @@ from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
 from cloudless.client.operations.polling import wait_exposed, wait_for_network
 from cloudless.client.progress import report, warn
-from cloudless.client.transport.read_cache import bypass_cache, prefetch, prefetch_meanwhile, reuse_reads
+from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, prefetch_meanwhile, reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -242,6 +242,7 @@ def _apply(
     prepared = submission.prepared
     if review.orphans or review.renewed:
         # Once services are removed or stopped, a refusal would leave the project incomplete.
+        forget_reads()
         reviewed_release = review_concurrent_releases(invocation, prepared, submission.reviewed_release)
         submission = replace(submission, reviewed_release=reviewed_release, accepted=_CONCURRENCY_RISKS)
     if review.orphans:

@@ -20,7 +20,6 @@ from cloudless.client.operations.artifacts.artifact_push import list_pushed
 from cloudless.client.operations.workloads.risks import read_risk
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.concurrency import map_concurrently
-from cloudless.client.transport.read_cache import forget_reads
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD, LIST_NODES, RESOLVE_IMAGES
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.plan.steps import StartupPlan
@@ -52,10 +51,7 @@ def follow_releases(
     require_runnable_pushes(client, deployed.namespace, services or deployed.services)
     records = [workload.record for name, workload in deployed.services.items() if not services or name in services]
     _pull_tags(client, records)
-    risks = _find_database_risks(client, records)
-    review.confirm(risks)
-    if risks or any(map(_is_always_pulled, records)):
-        forget_reads()
+    review.confirm(_find_database_risks(client, records))
     previous = max((release.number for release in list_releases(client, deployed.namespace)), default=0)
     try:
         yield

@@ -8,6 +8,7 @@ from functools import cache, partial
 from cloudless.client.compose.deployed_project import list_volumes
 from cloudless.client.compose.hooks import Confirmation, Hooks
 from cloudless.client.progress import warn
+from cloudless.client.transport.read_cache import forget_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind, build_risk_error, select_blocking
 
@@ -61,6 +62,7 @@ class RiskReview:
             volumes=[volume for volume in volumes if volume is not None],
         )
         self._hooks.confirm(self._client, confirmation)
+        forget_reads()  # The cluster may have changed during the question.
 
     def _decide_unattended(self, risks: Sequence[Risk]) -> None:
         blocking = select_blocking(risks, confirm_risks=self._confirm_risks)

@@ -325,6 +325,37 @@ def test_a_release_that_is_submitted_meanwhile_is_not_replaced(coordinator, rele
     assert (done.exit_code, len(releases)) == (5, 1)
 
 
+def test_no_orphan_is_removed_after_a_concurrent_release(up, releases, monkeypatch):
+    write({"web": {"image": "x"}, "old": {"image": "x"}})
+    up("")
+    write({"web": {"image": "x"}})
+    concurrent = ReleaseSummary(number=2, created_by="ci")
+    monkeypatch.setattr(
+        "cloudless.client.compose.up.create_bound_directories", lambda *_: releases.insert(0, concurrent)
+    )
+    assert "release 2 (by ci) was submitted while this command was running" in up("", "--remove-orphans", code=5)
+
+
+def test_a_release_that_is_submitted_during_a_question_is_reviewed(
+    compose, coordinator, releases, terminal, monkeypatch
+):
+    def submit_release(*_):
+        releases.insert(0, ReleaseSummary(number=len(releases) + 1, changes=[{"service": "web"}]))
+
+    def answer(client, confirmation):
+        if confirmation.problem.startswith("release 3"):
+            raise Conflict("declined")
+        submit_release()
+
+    write({"web": {"image": "x", "secrets": ["key"]}}, secrets={"key": {"file": "key"}})
+    Path("key").write_text("value")
+    compose("up", "-d")
+    monkeypatch.setattr("cloudless.client.compose.run.store_new_values", submit_release)
+    monkeypatch.setattr("cloudless.cli.compose.prompts.confirm", answer)
+    monkeypatch.setattr("cloudless.client.compose.run.store_values", lambda *_: pytest.fail("the secret was stored"))
+    assert "declined" in run(coordinator, "compose", "run", "web", "true").stderr
+
+
 @pytest.mark.parametrize("selection", [[], ["-p", "shop"]])
 def test_down_keeps_the_volumes_of_another_project_with_the_same_name(up, compose, cluster, monkeypatch, selection):
     services = {"db": {"image": "x", "volumes": ["data:/data"]}}
