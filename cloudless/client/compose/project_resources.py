@@ -28,7 +28,7 @@ from cloudless.client.operations.artifacts.artifact_push import (
 )
 from cloudless.client.operations.artifacts.image_push import ImagePusher
 from cloudless.client.progress import report, report_step, warn
-from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.concurrent_changes import change_concurrently
 from cloudless.client.transport.read_cache import forget_reads
 from cloudless.client.transport.rpc_catalog import LIST_CONFIGS, LIST_SECRETS, SET_CONFIG, SET_SECRET
 from cloudless.client.transport.sync_client import Client
@@ -108,7 +108,7 @@ def send_values(
             return client.call(SET_SECRET, SetSecretRequest(**fields, from_compose=True))
         return client.call(SET_CONFIG, SetConfigRequest(**fields))
 
-    return dict(zip(values, map_concurrently(send, values), strict=True))
+    return dict(zip(values, change_concurrently(send, values), strict=True))
 
 
 def store_values(client: Client, namespace: str, values: Values, inventory: Inventory) -> None:

@@ -16,7 +16,7 @@ from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.volume_lifecycle import describe_deletion
 from cloudless.client.progress import report, warn
-from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.concurrent_changes import change_concurrently
 from cloudless.client.transport.pagination import pages
 from cloudless.client.transport.rpc_catalog import (
     APPLY_WORKLOAD,
@@ -68,7 +68,7 @@ def stop_workloads(
     for batch in plan_stop(workloads) if in_order else [workloads]:
         send_stop_timeout(client, batch, stop_timeout)
         running = [workload for workload in batch if not is_stopped(workload)]
-        map_concurrently(partial(_update_manifest, client, change=as_stopped), running)
+        change_concurrently(partial(_update_manifest, client, change=as_stopped), running)
         _wait_until_stopped(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))
 
 
@@ -128,7 +128,7 @@ def remove_workloads(
     """
     for batch in plan_stop(workloads):
         send_stop_timeout(client, batch, stop_timeout)
-        map_concurrently(
+        change_concurrently(
             lambda workload: delete_workload(client, workload.record.namespace, workload.record.name), batch
         )
         wait_until_removed(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))

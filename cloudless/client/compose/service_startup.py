@@ -28,7 +28,7 @@ from cloudless.client.operations.workloads.rollouts import (
 )
 from cloudless.client.operations.workloads.wait_causes import WaitCauses, build_blocked_error
 from cloudless.client.progress import report
-from cloudless.client.transport.concurrency import map_concurrently
+from cloudless.client.transport.concurrent_changes import change_concurrently
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import DeploymentFacts
@@ -88,7 +88,7 @@ def execute_restarts(client: Client, observed: ObservedProject, plan: StartupPla
         restart_workload(client, workload, new_values=step.reason is RestartReason.NEW_VALUES, recreate=step.recreate)
 
     for batch in reversed(list(plan_stop(list(observed.services.values())))):
-        map_concurrently(restart, [workload for workload in batch if get_service_name(workload) in steps])
+        change_concurrently(restart, [workload for workload in batch if get_service_name(workload) in steps])
 
 
 def report_reruns(services: Iterable[str]) -> None:
