@@ -64,15 +64,15 @@ def test_calls_do_not_wait_for_each_other_or_repeat(shell, service_count):
     assert run.depth <= 8  # One of these is needed only if the cluster changes during the first reads.
     assert SINGLE_READS.isdisjoint(run.list_repeated())
 
-    assert trace_command(shell, "up").depth <= 11
+    assert trace_command(shell, "up").depth <= 9
     assert trace_command(shell, "plan").depth <= 3
 
     add_files(shell)
     release = trace_command(shell, "up", uncounted=["GetRollout", "ListReleases"])
     assert "created release 2" in release.output
-    assert release.depth <= 22
+    assert release.depth <= 20
     unchanged = trace_command(shell, "up")
-    assert unchanged.depth <= 15
+    assert unchanged.depth <= 13
     assert "PushArtifact" not in {call.method for call in unchanged.calls}
     assert SINGLE_READS.isdisjoint(unchanged.list_repeated())
 

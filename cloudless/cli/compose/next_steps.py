@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -18,16 +18,15 @@ from cloudless.client.operations.backups.volumes.backups import list_backups
 from cloudless.client.operations.backups.volumes.targets import list_targets
 from cloudless.client.operations.monitoring.notifications import list_destinations
 from cloudless.client.operations.network.maintenance import warn_about_maintenance
-from cloudless.client.transport.read_cache import prefetch
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CloudlessError, Denied
 from cloudless.rpc.v1.objects_pb2 import RELEASE_STATUS_HEALTHY
 from cloudless.rpc.v1.volume_backup_pb2 import ListVolumeBackupsResponse
 
 
-def prefetch_closing_lines(client: Client, namespace: str, *, with_next_steps: bool) -> None:
+def list_closing_reads(client: Client, namespace: str, *, with_next_steps: bool) -> list[Callable[[], object]]:
     suggestions = (partial(list_targets, client), partial(list_destinations, client)) if with_next_steps else ()
-    prefetch(partial(list_backups, client, namespace), partial(warn_about_maintenance, client, namespace), *suggestions)
+    return [partial(list_backups, client, namespace), partial(warn_about_maintenance, client, namespace), *suggestions]
 
 
 def describe_next_steps(

@@ -235,7 +235,8 @@ def _run_buildx(
 
 def _build_environment(builder: Builder, variables: Mapping[str, str]) -> dict[str, str]:
     # Attestations are not pushed. They give an unchanged image a new ID, which would cause an export.
-    environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **variables, **copy_environment(), **_BUILDKIT}
+    defaults = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "BUILDX_METADATA_PROVENANCE": "disabled"}
+    environment = {**defaults, **variables, **copy_environment(), **_BUILDKIT}
     if builder is Builder.LEGACY:
         del environment["DOCKER_BUILDKIT"]
     return environment

@@ -16,7 +16,7 @@ each step on the current cluster state, so `up` is idempotent and can be repeate
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -75,9 +75,9 @@ from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, 
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
-from cloudless.client.operations.polling import wait_exposed, wait_for_network
+from cloudless.client.operations.polling import wait_exposed
 from cloudless.client.progress import report, warn
-from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, prefetch_meanwhile, reuse_reads
+from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, reuse_reads
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
 from cloudless.core.compose.plan.desired_state import DesiredProject
@@ -100,7 +100,8 @@ class UpOptions:
 
     `renew_volumes` recreates the selected services with empty anonymous volumes. `assume_yes` accepts no risk.
     `rollback_on_failure` rolls back the release that the deployment creates if a service fails. `take_over` is True to
-    use the data in the local Docker, False to leave it there, or None to ask.
+    use the data in the local Docker, False to leave it there, or None to ask. The caller's `later_reads` are
+    prefetched together with the last reads of the deployment.
     """
 
     timeout_s: float
@@ -111,6 +112,7 @@ class UpOptions:
     rollback_on_failure: bool = False
     upgrade_data: bool = False
     take_over: bool | None = None
+    later_reads: Sequence[Callable[[], object]] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -285,11 +287,13 @@ def _finish(
     exposed = [result for result in results.values() if result.HasField("exposure")]
     reads = (list_workloads, list_tasks, list_volumes, list_releases)
     with report_interruption():
-        with prefetch_meanwhile(*(partial(read, client, prepared.namespace) for read in reads)):
-            wait_for_network(client, prepared.namespace, (result.name for result in exposed))
-        prefetch(*(partial(wait_exposed, client, result, timeout_s=0) for result in exposed))
+        prefetch(
+            *(partial(read, client, prepared.namespace) for read in reads),
+            *(partial(wait_exposed, client, result, timeout_s=0, with_network=True) for result in exposed),
+            *options.later_reads,
+        )
         for result in exposed:
-            result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s))
+            result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s, with_network=True))
     warn_about_services({service: result.exposure.faults for service, result in results.items()})
     _report_leftovers(client, prepared)
     warn_about_kills(client, prepared.namespace, applied.release)

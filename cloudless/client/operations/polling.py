@@ -104,17 +104,20 @@ def wait_for_network(client: Client, namespace: str, names: Iterable[str]) -> No
             client.call(GET_WORKLOAD, GetWorkloadRequest(namespace=namespace, name=name, wait_for_network=True))
 
 
-def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float) -> Exposure:
+def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float, *, with_network: bool = False) -> Exposure:
     """Wait until a workload is exposed, and return its external addresses. The addresses are known once the proxies
     report their listen addresses.
 
-    On timeout, return the most recent information. Routed ports that are closed cause a warning.
+    On timeout, return the most recent information. Routed ports that are closed cause a warning. `with_network`
+    includes the wait of `wait_for_network`.
     """
     from cloudless.client.operations.network.routes import warn_about_closed_ports
     from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
     from cloudless.rpc.v1.workload_pb2 import GetWorkloadRequest
 
-    request = GetWorkloadRequest(namespace=applied.namespace, name=applied.name, with_exposure=True)
+    request = GetWorkloadRequest(
+        namespace=applied.namespace, name=applied.name, with_exposure=True, wait_for_network=with_network
+    )
     exposure = applied.exposure
 
     def poll() -> tuple[bool, WorkloadSpec, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -153,7 +154,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
     from cloudless.cli.compose.next_steps import (
         describe_new_backups,
         describe_next_steps,
-        prefetch_closing_lines,
+        list_closing_reads,
         read_announced_volumes,
     )
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
@@ -189,8 +190,8 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
                 )
         invocation, prepared = prepare_deployment(client, choice, _select_services(params), TerminalHooks())
         announced = read_announced_volumes(client, prepared)
-        results = deploy_project(invocation, prepared, up_options)
-        prefetch_closing_lines(client, prepared.namespace, with_next_steps=with_next_steps)
+        later_reads = list_closing_reads(client, prepared.namespace, with_next_steps=with_next_steps)
+        results = deploy_project(invocation, prepared, replace(up_options, later_reads=later_reads))
         addresses = _show_results(client, results, read_placements(client, prepared))
         click.echo(invocation.stopwatch.summarize(), err=True)
         if with_next_steps:
