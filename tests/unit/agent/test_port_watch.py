@@ -49,7 +49,7 @@ class StartingTask:
     async def call_directly(self, function, *arguments):
         return function(*arguments)
 
-    async def connect(self, host, port, close_wait_s):
+    async def connect(self, host, port, close_wait_s, has_arrived=None):
         if not self.is_open():
             return False
         await self.clock.sleep(close_wait_s)
