@@ -77,7 +77,11 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
         return _list_removed(plan)
     if plan.deletions and not options.assume_yes:
         hooks.confirm(client, _build_confirmation(record, [volumes[name] for name in plan.deletions], options))
-    remove_services(client, namespace, project.name if project else choice.name, plan.removals, options)
+    try:
+        remove_services(client, namespace, project.name if project else choice.name, plan.removals, options)
+    except KeyboardInterrupt:
+        warn("some services may already have been removed; repeat the command to finish, or run `cloudless up`")
+        raise
     for name in plan.deletions:
         report(f"volume {name} {delete_volume(client, volumes[name], purge=options.purge)}")
     remaining = {strip_slot(name) for name in volumes if name not in plan.deletions}

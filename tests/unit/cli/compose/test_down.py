@@ -3,6 +3,7 @@
 import pytest
 
 from cloudless.cli.options import confirmation
+from cloudless.client.compose import service_lifecycle
 from cloudless.client.transport import rpc_catalog
 from cloudless.core.text.folder_names import build_folder_name
 from tests.unit.cli.commands_fixtures import run
@@ -28,6 +29,17 @@ def test_services_go_before_those_they_depend_on_and_volumes_stay(coordinator):
     assert deleted(coordinator, rpc_catalog.DELETE_WORKLOAD) == ["web", "db"]
     assert (list(held), deleted(coordinator, rpc_catalog.DELETE_VOLUME)) == (["other"], [])
     assert "kept volume data" in done.stderr
+
+
+def test_an_interruption_says_that_the_project_may_be_incomplete(coordinator, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    hold(coordinator, service("db"), service("web", after=[{"workload": "db"}]))
+    monkeypatch.setattr(service_lifecycle, "wait_until_removed", interrupt)
+    done = run(coordinator, "compose", "-p", "shop", "down")
+    assert (done.exit_code, deleted(coordinator, rpc_catalog.DELETE_WORKLOAD)) == (130, ["web"])
+    assert "some services may already have been removed; repeat the command" in done.stderr
 
 
 def test_an_offline_node_that_delays_the_removal_is_named(coordinator):

@@ -178,12 +178,13 @@ class BackendAnalysis:
 
     def _describe_cause(self, fault: ServiceFault, proxies: str, hosts: str) -> str:
         subject = self._name_tasks([fault]) if fault.partial and fault.tasks else self._name
+        backend = f"{subject} on {hosts}" if hosts else subject
         meaning = _STATUS_MEANINGS.get(fault.status, "reports an application error")
         loss = _REJECTION_CAUSES.get(fault.status, "its settings may have changed")
         return {
             reasons.NO_READY_TASK: f"{self._name} has no ready task",
-            reasons.REFUSED: f"connections from the proxy on {proxies} to {subject} on {hosts} are refused",
-            reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {subject} on {hosts}",
+            reasons.REFUSED: f"connections from the proxy on {proxies} to {backend} are refused",
+            reasons.UNREACHABLE: f"the proxy on {proxies} cannot reach {backend}",
             reasons.MISSING_CONTENT: f"{subject} no longer serves its home page, and {loss}",
             reasons.EMPTY_PAGE: f"{subject} returns a blank home page",
             reasons.INCOMPLETE_PAGE: f"only a part of the home page of {subject} arrives",

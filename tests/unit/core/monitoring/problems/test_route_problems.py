@@ -69,6 +69,14 @@ def test_an_unreachable_backend_names_both_nodes():
     assert "node-offline/h3" in find(shop).causes
 
 
+def test_an_unreachable_backend_without_a_task_names_no_node():
+    shop = build_site()
+    report(shop, "h1", "unreachable", route=HOST)
+    for task in list(shop.view.tasks.values()):
+        shop.cluster.delete(keys.task_desired(task.id))
+    assert find(shop).message.endswith("the proxy on h1 cannot reach shop/web")
+
+
 @pytest.mark.parametrize(
     ("disable", "text", "causes"),
     [
