@@ -8,6 +8,7 @@ import socket
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import TimeoutError as FutureTimeout
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,12 +18,14 @@ from cloudless.adapters.etcd_process.datadir_inspection import inspect_datadir, 
 from cloudless.adapters.etcd_process.port_check import require_free
 from cloudless.adapters.host import procfs
 from cloudless.adapters.host.disk_stats import FsyncTimes, measure_fsync, measure_space
+from cloudless.adapters.host.local_address import DETECTION_TIMEOUT_S, find_local_address
 from cloudless.adapters.host.system_stats import inspect_machine
 from cloudless.adapters.pki.etcd_files import EtcdFiles
 from cloudless.cli.doctor.firewall import find_firewall_commands
 from cloudless.cli.doctor.preflight import find_identity_problem, find_memory_limit_problem
 from cloudless.cli.options.operating_system import is_linux, require_linux
 from cloudless.client.transport.seed_resolution import find_addresses
+from cloudless.core.cluster.seeds.addresses import join_address, split_address
 from cloudless.core.monitoring.doctor import DataDirFacts, DiskFacts, HostFacts, PortFacts, StoreFacts
 from cloudless.errors import BadSettings, CloudlessError, PortInUse, StartupError
 from cloudless.etcd.binary_lookup import EtcdNotFound, SearchOptions, find
@@ -208,12 +211,11 @@ def _find_port_owner(purpose: str, address: str) -> str:
 def _with_names(
     facts: HostFacts, settings: CoordinatorSettings | AgentSettings, environ: Mapping[str, str]
 ) -> HostFacts:
-    own: tuple[str, ...] = (settings.advertise_address,)
+    seeds = settings.join_addresses if isinstance(settings, CoordinatorSettings) else settings.coordinators
+    own = [_find_advertised_address(settings, seeds)]
     if isinstance(settings, CoordinatorSettings):
-        own, others = (*own, settings.raft_address), settings.join_addresses
-    else:
-        others = settings.coordinators
-    others = _resolve_seeds(others, environ)
+        own.append(settings.raft_address)
+    others = _resolve_seeds(seeds, environ)
     resolved = {address: _resolve(address.rpartition(":")[0]) for address in (*own, *others)}
     shared = any(ips and not all(map(_is_loopback, ips)) for address, ips in resolved.items() if address in others)
     return replace(
@@ -221,6 +223,15 @@ def _with_names(
         names_unresolved=tuple(address for address, ips in resolved.items() if not ips),
         advertises_loopback=tuple(a for a in own if shared and resolved[a] and all(map(_is_loopback, resolved[a]))),
     )
+
+
+def _find_advertised_address(settings: CoordinatorSettings | AgentSettings, seeds: tuple[str, ...]) -> str:
+    """Return the address that the service will advertise. At its start, it replaces the host name with its own IP."""
+    if settings.advertises_host_name:
+        with suppress(FutureTimeout):
+            if ip := _call_with_timeout(DETECTION_TIMEOUT_S, lambda: find_local_address(seeds)):
+                return join_address(ip, split_address(settings.advertise_address)[1])
+    return settings.advertise_address
 
 
 def _resolve(host: str) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cloudless.cli.doctor import host_facts
 from cloudless.cli.install import preflight
 from cloudless.cli.install.preflight import run_preflight_checks
 from cloudless.core.monitoring.doctor import HostFacts
@@ -28,6 +29,19 @@ def test_missing_memory_limits_cause_a_warning_and_a_missing_identity_is_allowed
     monkeypatch.setattr(preflight, "gather_host", lambda role, environ: facts)
     run_preflight_checks(read_agent_settings(ENVIRON), ENVIRON)
     assert "cannot enforce memory limits for tasks: add it to cmdline.txt" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("configured", "own_ip", "unresolved"),
+    [("", "10.0.0.2", ()), ("", "", ("same:8090",)), ("same:8090", "10.0.0.2", ("same:8090",))],
+)
+def test_the_host_name_must_resolve_only_if_the_agent_advertises_it(monkeypatch, configured, own_ip, unresolved):
+    monkeypatch.setattr("socket.gethostname", lambda: "same")
+    monkeypatch.setattr(host_facts, "_resolve", lambda host: () if host == "same" else (host,))
+    monkeypatch.setattr(host_facts, "find_local_address", lambda seeds: own_ip)
+    environ = {**ENVIRON, "CLOUDLESS_ADVERTISE_ADDR": configured}
+    facts = host_facts._with_names(HostFacts(), read_agent_settings(environ), environ)
+    assert facts.names_unresolved == unresolved
 
 
 def test_a_missing_bootstrap_file_is_reported_before_anything_is_installed(monkeypatch):
