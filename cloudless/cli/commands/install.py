@@ -48,6 +48,7 @@ _COMMON_OPTIONS: tuple[Callable[[Any], Any], ...] = (
         help="Override a setting (see docs/reference/settings.md). The CLOUDLESS_ prefix is optional.",
     ),
     click.option("--check", is_flag=True, help="Only check this host and the settings. Do not install the service."),
+    click.option("--skip-package", "skipped", multiple=True, hidden=True, help="Do not install this optional package."),
 )
 
 
@@ -75,6 +76,7 @@ def install_coordinator(
     address: str,
     settings: tuple[str, ...],
     check: bool,
+    skipped: tuple[str, ...],
     with_agent: bool,
     free_ports: bool,
     restore_request: bool,
@@ -102,7 +104,7 @@ def install_coordinator(
         free_ports=free_ports,
     )
     _use_proxy(coordinator_settings)
-    installer = Installer(Layout())
+    installer = Installer(Layout(), skipped_packages=skipped)
     if check:
         installer.check(choices, _read_token(token))
         if with_agent:
@@ -127,7 +129,13 @@ def install_coordinator(
 @rejects_cluster("use --join to specify the coordinators of an existing cluster.")
 @text_only
 def install_agent(
-    join: tuple[str, ...], token: str | None, name: str, address: str, settings: tuple[str, ...], check: bool
+    join: tuple[str, ...],
+    token: str | None,
+    name: str,
+    address: str,
+    settings: tuple[str, ...],
+    check: bool,
+    skipped: tuple[str, ...],
 ) -> None:
     """Install and start an agent as a service on this host.
 
@@ -144,10 +152,11 @@ def install_agent(
         role=AGENT, join=parse_join_addresses(join), name=name, address=address, settings=agent_settings
     )
     _use_proxy(agent_settings)
+    installer = Installer(Layout(), skipped_packages=skipped)
     if check:
-        Installer(Layout()).check(choices, _read_token(token))
+        installer.check(choices, _read_token(token))
         return click.echo(_CHECK_PASSED.format(role=AGENT))
-    _print_installed(AGENT, Installer(Layout()).install(choices, _read_token(token)))
+    _print_installed(AGENT, installer.install(choices, _read_token(token)))
 
 
 @click.command("uninstall", cls=Command)

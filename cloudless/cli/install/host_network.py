@@ -41,7 +41,7 @@ def install_network_tools(settings: AgentSettings, progress: Progress) -> bool:
     if settings.service_network == "false" or is_loopback(address) or _has_tools():
         return False
     consequence = "service addresses do not work on this node and task ports are open to anyone"
-    return install_packages(("nftables", "iproute2"), _has_tools, consequence, progress)
+    return install_packages(("nftables", "iproute2"), _has_tools, consequence, progress, needs_restart=True)
 
 
 def install_wireguard(settings: AgentSettings, progress: Progress) -> None:

@@ -24,6 +24,7 @@ UPDATE_APT = """for attempt in $(seq 80); do
 done
 echo "$output\""""
 """On a new server, an automatic update often holds the lock, and `apt-get update` has no option to wait for it."""
+WIREGUARD_PACKAGES = frozenset({"wireguard-tools", "wireguard-go"})
 NO_BTRFS = "the kernel does not support Btrfs, so this host cannot store protected volumes; backups still work"
 _PACKAGE_NAMES = {("dnf", "iproute2"): "iproute", ("zypper", "btrfs-progs"): "btrfsprogs"}
 

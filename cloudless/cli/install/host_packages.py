@@ -27,15 +27,21 @@ INSTALL_TIMEOUT_S = 300.0
 
 
 def install_packages(
-    packages: tuple[str, ...], is_installed: Callable[[], bool], consequence: str, progress: Progress
+    packages: tuple[str, ...],
+    is_installed: Callable[[], bool],
+    consequence: str,
+    progress: Progress,
+    *,
+    needs_restart: bool = False,
 ) -> bool:
     """Install packages, given by their Debian names. On failure, warn about the `consequence` and return False."""
     try:
         with progress.step(f"install {packages[0]}"):
             _install(packages, is_installed)
     except StartupError as error:
+        fix = f"{error.hint}, then restart the agent" if needs_restart else error.hint
         click.echo(
-            f"warning: cannot install {packages[0]} ({error.message}), so {consequence}. To fix this, {error.hint}",
+            f"warning: cannot install {packages[0]} ({error.message}), so {consequence}. To fix this, {fix}",
             err=True,
         )
         return False
@@ -69,7 +75,7 @@ def _install(packages: tuple[str, ...], is_installed: Callable[[], bool]) -> Non
     command = build_install_command(program, packages)
     output = (_run(["/bin/sh", "-c", UPDATE_APT]) if program == "apt-get" else "") + _run(command.split())
     if not is_installed():
-        raise StartupError(summarize_failure(output), hint=f"run `{command}`, then restart the agent")
+        raise StartupError(summarize_failure(output), hint=f"run `{command}`")
 
 
 def _run(command: list[str]) -> str:

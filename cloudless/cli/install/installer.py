@@ -30,6 +30,7 @@ from cloudless.cli.install import readiness
 from cloudless.cli.install.enrollment import enroll_host, require_same_cluster
 from cloudless.cli.install.executable import find_build, find_program, put_on_path, warn_about_ownership
 from cloudless.cli.install.host_network import install_network_tools, install_wireguard, warn_about_firewall
+from cloudless.cli.install.host_package_commands import WIREGUARD_PACKAGES
 from cloudless.cli.install.host_packages import install_btrfs_tools, warn_about_missing_docker
 from cloudless.cli.install.initial_credentials import create_agent_token, find_enrollment_addresses, sign_in_first_admin
 from cloudless.cli.install.needrestart import exempt_from_needrestart
@@ -79,6 +80,7 @@ class Installer:
 
     `timeout_s` is the maximum time that a service may take to join its cluster. The start has failed once the service
     has exited `failures_max` times. The old process of a service is killed after `stop_timeout_s`, if that is set.
+    `skipped_packages` are optional packages that the caller has already failed to install.
     """
 
     layout: Layout
@@ -86,6 +88,7 @@ class Installer:
     timeout_s: float = 120.0
     failures_max: int = readiness.FAILURES_MAX
     stop_timeout_s: float | None = None
+    skipped_packages: tuple[str, ...] = ()
 
     def install(self, options: InstallOptions, token: str = "", create_token: Callable[[], str] = str) -> InstallResult:
         """Install a coordinator or an agent as a service, and wait until it has joined the cluster.
@@ -132,8 +135,10 @@ class Installer:
         has_changes = unit_changed or self.needs_restart(role) or bool(file.find_changes({**desired, TOKEN: None}))
         has_changes |= isinstance(settings, AgentSettings) and install_network_tools(settings, self.progress)
         if isinstance(settings, AgentSettings):
-            install_btrfs_tools(settings, self.progress)
-            install_wireguard(settings, self.progress)
+            if "btrfs-progs" not in self.skipped_packages:
+                install_btrfs_tools(settings, self.progress)
+            if WIREGUARD_PACKAGES.isdisjoint(self.skipped_packages):
+                install_wireguard(settings, self.progress)
             warn_about_missing_docker(settings)
         warn_about_firewall(settings)
         warn_about_docker_snap(settings)

@@ -51,10 +51,18 @@ def add_hosts(provisioner: Provisioner, preparation: Preparation | None, request
     def creates_cluster() -> bool:
         return not is_restore and bool(preparation and preparation.plan and preparation.plan.creates_cluster)
 
+    def may_encrypt() -> bool:
+        return requested != OFF and not is_restore and not creates_cluster()
+
+    def retry_failed_encryption(nodes: Collection[str], joining: Collection[str]) -> None:
+        if may_encrypt():
+            encryption.retry_failed_encryption(provisioner.options, nodes, joining)
+
     def encrypt_before_growth(nodes: Collection[str], joining: Collection[str]) -> None:
-        if requested != OFF and not is_restore and not creates_cluster():
+        if may_encrypt():
             encryption.encrypt_before_growth(provisioner.options, nodes, joining)
 
+    provisioner.before_changes = retry_failed_encryption
     provisioner.before_joining = encrypt_before_growth
     if preparation is None:
         provisioner.run()
@@ -65,7 +73,7 @@ def add_hosts(provisioner: Provisioner, preparation: Preparation | None, request
         if requested:
             encryption.switch_encryption(provisioner.options, requested)
         elif creates_cluster():
-            encryption.encrypt_new_cluster(provisioner.options, len(machines))
+            encryption.encrypt_new_cluster(provisioner.options, machines)
         else:
             encryption.require_working_tunnels(provisioner.options)
     return machines

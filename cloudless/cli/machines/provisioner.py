@@ -56,6 +56,7 @@ class Provisioner:
     `host_requests` overrides `request` for individual SSH targets. `service_range` applies to a new cluster.
     `client_addresses` holds the API address of each coordinator whose own address this machine cannot reach.
     `before_joining` receives the names of the cluster's nodes and of the nodes that are about to join.
+    `before_changes` receives the same names before anything is installed.
     """
 
     options: Options
@@ -66,6 +67,7 @@ class Provisioner:
     service_range: str = ""
     client_addresses: Mapping[str, str] = field(default_factory=dict)
     stores_public_addresses: bool = True
+    before_changes: Callable[[Collection[str], Collection[str]], None] | None = None
     before_joining: Callable[[Collection[str], Collection[str]], None] | None = None
 
     @cached_property
@@ -79,6 +81,7 @@ class Provisioner:
         """Add all hosts to the cluster. If a host fails, the error is stored in its `Machine`."""
         self.inspect_hosts()
         self.check_hosts()
+        self.announce_changes()
         self.install_hosts()
 
     def inspect_hosts(self) -> None:
@@ -99,6 +102,10 @@ class Provisioner:
     def check_hosts(self) -> None:
         self._reject_duplicate_names()
         self._refuse_second_cluster()
+
+    def announce_changes(self) -> None:
+        if self.before_changes and self.membership is not None:
+            self.before_changes(self.membership.nodes.keys(), self._list_joining_nodes())
 
     def upload_to_empty_hosts(self) -> None:
         """Upload cloudless ahead of `install_hosts`, which repeats a failed upload and reports its error."""
@@ -135,10 +142,12 @@ class Provisioner:
             self._remember_client_addresses(self.machines)
 
     def _announce_joining_nodes(self) -> None:
-        usable = (machine for machine in self.machines if not machine.error)
-        joining = [machine.id for machine in usable if AGENT in self._get_request(machine).roles]
         if self.before_joining and self.membership is not None:
-            self.before_joining(self.membership.nodes.keys(), joining)
+            self.before_joining(self.membership.nodes.keys(), self._list_joining_nodes())
+
+    def _list_joining_nodes(self) -> list[str]:
+        usable = (machine for machine in self.machines if not machine.error)
+        return [machine.id for machine in usable if AGENT in self._get_request(machine).roles]
 
     def _get_request(self, machine: Machine) -> ProvisionRequest:
         request, host = self.host_requests.get(machine.ssh.target, self.request), machine.host

@@ -46,13 +46,14 @@ class Machine:
     """A remote host that is being added to the cluster.
 
     `host` is the result of inspecting the host, and `id` is its node ID. `error` is the reason why it could not be
-    added.
+    added. `skipped_packages` are the optional packages that could not be installed, which has been reported.
     """
 
     ssh: Ssh
     host: Host | None = None
     id: str = ""
     error: CloudlessError | None = None
+    skipped_packages: tuple[str, ...] = ()
     _warnings: set[str] = field(default_factory=set, init=False, compare=False)
 
     def report(self, text: str) -> None:

@@ -127,6 +127,7 @@ def install(machine: Machine, role: str, options: Sequence[str], token: str = ""
     """
     # Merge stderr into stdout to preserve the order of the lines.
     command = ["sh", "-c", 'exec "$@" 2>&1', "sh", PROGRAM, role, "install", *options]
+    command += [f"--skip-package={name}" for name in machine.skipped_packages]
     code = machine.ssh.follow(machine.as_root(command), f"{token}\n".encode(), machine.report)
     if code:
         raise StartupError(

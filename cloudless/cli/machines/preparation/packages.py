@@ -15,6 +15,7 @@ from cloudless.cli.install.host_package_commands import (
     INSTALL_COMMANDS,
     UNATTENDED,
     UPDATE_APT,
+    WIREGUARD_PACKAGES,
     build_install_command,
     summarize_failure,
 )
@@ -101,14 +102,20 @@ def install_packages(machine: Machine, plan: PackagePlan) -> None:
                 hint=f"check the package sources of the host by running `{command}` there",
             )
         if skipped := re.findall(rf"^{_SKIPPED}(\S+)", result.out, re.MULTILINE):
-            machine.report(
-                f"continuing without these optional packages, which cannot be installed: {', '.join(skipped)}"
-            )
+            machine.skipped_packages = tuple(skipped)
+            machine.report(_describe_skipped(skipped))
     if plan.starts_docker and (result := machine.ssh.run(machine.as_root(shlex.split(START_DOCKER)))).code:
         hint = "run `journalctl -u docker` on the host"
         for package in (name for name in plan.optional if name.startswith(_EXTRA_MODULES)):
             hint += f". Docker needs the package {package}, or a reboot into a newer kernel with {_EXTRA_MODULES}"
         raise StartupError(f"cannot start Docker: {' '.join(result.err.split())}", hint=hint)
+
+
+def _describe_skipped(names: list[str]) -> str:
+    text = f"continuing without these optional packages, which cannot be installed: {', '.join(names)}"
+    if wireguard := sorted(WIREGUARD_PACKAGES.intersection(names)):
+        text += f". A cluster with several nodes needs {' and '.join(wireguard)} to encrypt its traffic"
+    return text
 
 
 def _build_script(plan: PackagePlan) -> str:

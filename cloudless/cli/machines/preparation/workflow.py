@@ -72,6 +72,7 @@ class Preparation:
             original.stores_public_addresses = not self.is_declined
             original.run()
             return original.machines
+        provisioner.announce_changes()
         provisioner.client_addresses = self.prepare(provisioner.membership, provisioner.upload_to_empty_hosts)
         provisioner.service_range = plan.service_range
         _assign_requests(provisioner, plan)

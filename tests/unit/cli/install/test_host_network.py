@@ -50,6 +50,14 @@ def test_a_failure_is_a_warning_with_the_reason_and_the_command(apt, capsys):
     assert "✗ install nftables" in output
     assert "Unable to locate package" in output
     assert "task ports are open to anyone. To fix this, run `apt-get install" in output
+    assert output.endswith("then restart the agent\n")
+
+
+def test_installing_wireguard_later_needs_no_restart(apt, capsys):
+    host_network.install_wireguard(AgentSettings(node_id="n1", advertise_address="192.0.2.2:8090"), Progress())
+    output = capsys.readouterr().err
+    assert "cannot install wireguard-tools" in output
+    assert "restart" not in output
 
 
 @pytest.mark.parametrize(("docker", "warns"), [("auto", True), ("false", False)])

@@ -175,6 +175,21 @@ def test_a_single_server_does_not_need_wireguard(servers):
     run("cluster create -y h1 --encryption on", fails=True)
 
 
+def test_a_wireguard_package_that_cannot_be_installed_is_reported_once(servers, monkeypatch):
+    def run_on_host(ssh, command, *_, **__):
+        is_script = "cloudless-skipped:" in command
+        return CommandResult(0, "cloudless-skipped:wireguard-tools", "") if is_script else servers.run("h1", command)
+
+    monkeypatch.setattr(Ssh, "run", run_on_host)
+    monkeypatch.setattr(Ssh, "follow", follow := Mock(return_value=0))
+    encryption.wait_for_encryption.side_effect = Conflict("wg is missing")
+    output = run("cluster create -y h1").stderr
+    assert "several nodes needs wireguard-tools" in output
+    assert "wg is missing" not in output
+    provisioner.install(servers.installation.machines[0], "agent", [])
+    assert follow.call_args.args[0].endswith(" install --skip-package=wireguard-tools")
+
+
 @pytest.mark.parametrize(("option", "state"), [("", "on"), ("--encryption off", "off")])
 @pytest.mark.parametrize("error", [Conflict, WaitTimeout])
 def test_a_new_cluster_fails_without_encryption_and_the_command_can_be_repeated(servers, error, option, state):
@@ -199,16 +214,26 @@ def test_encryption_stays_off_if_an_admin_has_turned_it_off(servers, command):
 @pytest.mark.parametrize(
     "command", ["node add --prepare -y h2", "node add h2", "node add --coordinator --with-agent h2"]
 )
-@pytest.mark.parametrize("setting", [{}, {"state": "off", "error": "wg is missing"}])
-def test_a_second_node_joins_only_after_encryption_is_on(servers, command, setting):
+def test_a_second_node_joins_only_after_encryption_is_on(servers, command):
     servers.add_member("h1", coordinator=True)
-    servers.network = GetNetworkResponse(settings={"encryption": setting})
     encryption.wait_for_encryption.side_effect = [Conflict("wg is missing"), None, None]
     assert "--encryption off" in run(command, fails=True).stderr
     assert servers.installation is None
     run(command)
     run(f"{command} --encryption off")
     assert list_switches() == ["on", "on", "off"]
+
+
+@pytest.mark.parametrize("command", ["node add --prepare -y h2", "node add h2"])
+def test_a_known_encryption_failure_is_tested_again_before_anything_is_installed(servers, monkeypatch, command):
+    servers.add_member("h1", coordinator=True)
+    servers.network = GetNetworkResponse(settings={"encryption": {"state": "off", "error": "wg is missing"}})
+    monkeypatch.setattr(provisioner.Provisioner, "install_hosts", install := Mock())
+    encryption.wait_for_encryption.side_effect = [Conflict("wg is missing"), None]
+    assert "wg is missing" in run(command, fails=True).stderr
+    assert (servers.changes, install.call_count, provisioner.upload_bundle.call_count) == ({}, 0, 0)
+    run(command)
+    assert (list_switches(), install.call_count) == (["on", "on"], 1)
 
 
 @pytest.mark.parametrize(("members", "added"), [("h1", "h1"), ("h1 h2", "h1 h2"), ("h1 h2", "h3")])
