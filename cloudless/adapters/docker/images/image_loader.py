@@ -29,8 +29,8 @@ from cloudless.core.artifacts.index_encoding import Blob
 from cloudless.errors import CloudlessError
 from cloudless.ports import ArtifactProvider
 
-LOAD_IDLE_TIMEOUT_S = 600.0
-"""The engine sends no output while it unpacks a layer."""
+LOAD_IDLE_TIMEOUT_S = 3600.0
+"""The engine sends no output while it unpacks an image, and a retry would start from the beginning."""
 UNPACKED_FACTOR = 1.25
 """A small file occupies more space on a disk than in a tar archive."""
 _UNPACK_ERROR = "Error unpacking image"
