@@ -14,7 +14,7 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from cloudless.adapters.grpc.channel import INSECURE, Dialer, RenewingChannel
-from cloudless.client.transport.errors import to_failure
+from cloudless.client.transport.errors import to_call_failure, to_failure
 from cloudless.client.transport.failover import Failover
 from cloudless.client.transport.rpc_catalog import Method
 from cloudless.client.transport.sync_client import CHANNEL_OPTIONS, build_limits, with_request_id
@@ -63,7 +63,7 @@ class AsyncClient:
                 timeout = attempts.attempt_timeout_s(time.monotonic())
                 response: A = await call(request, timeout=timeout, metadata=tracing.metadata())
             except grpc.aio.AioRpcError as error:
-                failure = to_failure(error, attempts.address, method.has_side_effects)
+                failure = to_call_failure(error, attempts.address, method, request)
                 await asyncio.sleep(attempts.next_retry_delay(failure, time.monotonic()))
             else:
                 self._preferred = attempts.index

@@ -22,7 +22,7 @@ from google.protobuf.message import Message
 
 from cloudless.adapters.grpc.channel import server_name_options, to_channel_credentials, to_grpc_target
 from cloudless.client.transport import cancellation
-from cloudless.client.transport.errors import to_failure
+from cloudless.client.transport.errors import to_call_failure, to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.level_guard import LevelGuard
@@ -185,7 +185,7 @@ class Client:
             try:
                 response, call = invoke_unary(stub, request, timeout=timeout, metadata=self._metadata())
             except grpc.RpcError as error:
-                failure = to_failure(error, attempts.address, method.has_side_effects)
+                failure = to_call_failure(error, attempts.address, method, request)
             else:
                 self._preferred = attempts.index
                 self._update_known_coordinators(attempts.address, response, call)

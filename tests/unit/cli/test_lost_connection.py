@@ -4,6 +4,7 @@ import asyncio
 import socket
 import subprocess
 import sys
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.transport.async_client import AsyncClient
 from cloudless.client.transport.failover import NoCoordinatorReachable
-from cloudless.client.transport.rpc_catalog import EXEC_TASK, LIST_NODES, SCALE_WORKLOAD, SIGNAL_TASK
+from cloudless.client.transport.rpc_catalog import APPLY_WORKLOAD, EXEC_TASK, LIST_NODES, SCALE_WORKLOAD, SIGNAL_TASK
 from cloudless.client.transport.sync_client import Client
 from cloudless.errors import CommitUncertain
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
@@ -52,15 +53,15 @@ def healthy():
 
 @pytest.fixture(params=["blocking", "asyncio"])
 def call(request):
-    async def call_async(method, *addresses):
+    async def call_async(method, *addresses, **fields):
         async with AsyncClient(addresses, DEADLINE_S) as client:
-            return await client.call(method, method.request())
+            return await client.call(method, method.request(**fields))
 
-    def call_blocking(method, *addresses):
+    def call_blocking(method, *addresses, **fields):
         with Client(addresses, DEADLINE_S) as client:
-            return client.call(method, method.request())
+            return client.call(method, method.request(**fields))
 
-    return call_async if request.param == "asyncio" else lambda *args: asyncio.to_thread(call_blocking, *args)
+    return call_async if request.param == "asyncio" else partial(asyncio.to_thread, call_blocking)
 
 
 @pytest.mark.extended
@@ -68,6 +69,12 @@ def call(request):
 async def test_only_a_write_has_an_unknown_outcome(call, dying, method, error):
     with pytest.raises(error):
         await call(method, dying)
+
+
+@pytest.mark.extended
+async def test_a_dry_run_has_no_unknown_outcome(call, dying):
+    with pytest.raises(NoCoordinatorReachable):
+        await call(APPLY_WORKLOAD, dying, dry_run=True)
 
 
 async def test_an_idempotent_write_fails_over(call, dying, healthy):
