@@ -126,10 +126,10 @@ async def test_on_a_full_disk_a_restart_keeps_the_files_and_a_copy_is_skipped(ag
 
 
 WRITER = """
-if [ -e /home/app/last ]; then
-  cd /home/app; stat -c '%n %F %a %u:%g %h' . file hard link pipe; cat link last /settings /data/row; ls /bin/vi; exit
+if [ -e /srv/app/last ]; then
+  cd /srv/app; stat -c '%n %F %a %u:%g %h' . file hard link pipe; cat link last /settings /data/row; ls /bin/vi; exit
 fi
-mkdir -p /home/app; cd /home/app; echo content >file; ln file hard; ln -s file link; mkfifo -m 600 pipe
+mkdir -p /srv/app; cd /srv/app; echo content >file; ln file hard; ln -s file link; mkfifo -m 600 pipe
 chown 7:8 . file; chmod 4750 file; chmod 700 .; rm /bin/vi; echo row >/data/row
 trap 'echo written at the exit >last; exit' TERM; echo ready; sleep 600 & wait
 """

@@ -57,6 +57,7 @@ def _run_task(
 ) -> int:
     has_input = interactive and _has_input()
     saves_output = interactive and bool(options.command) and _saves_output(terminal=terminal)
+    has_warned = False
     if has_input or saves_output:
         command = find_command(manifest["spec"])
         reason = "the entrypoint is unknown because the image is not on this machine; specify it with --entrypoint"
@@ -67,15 +68,16 @@ def _run_task(
                 if task.state == "RUNNING" and can_sleep(invocation.client, task):
                     terminal = terminal and sys.stdin.isatty() and sys.stdout.isatty()
                     return run_command(invocation.client, task.desired.id, command, stdin=has_input, terminal=terminal)
+            has_warned = True
             detail = "" if task.state == "RUNNING" else f" ({task.observed.message})"
             reason = f"this requires `sleep`, which failed to start in the container{detail}"
         limit = "standard input is not forwarded to the command" if has_input else "the output is limited to text"
         click.echo(f"note: {limit}: {reason}", err=True)
-    return _run_as_main_process(invocation, prepared, options, manifest)
+    return _run_as_main_process(invocation, prepared, options, manifest, warns=not has_warned)
 
 
 def _run_as_main_process(
-    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest, *, warns: bool
 ) -> int:
     """Run the command and print its log. Raises PermanentError if redirected output has lost bytes."""
     is_altered = False
@@ -85,7 +87,7 @@ def _run_as_main_process(
         is_altered = is_altered or (stream == "stdout" and _REPLACEMENT_CHARACTER in data)
         _write_output(stream, data)
 
-    with start_one_off(invocation, prepared, options, manifest) as task:
+    with start_one_off(invocation, prepared, options, manifest, warns=warns) as task:
         exit_code = follow_task(invocation.client, task, write, options.timeout_s)
     if is_altered and not exit_code and not sys.stdout.isatty():
         raise PermanentError(

@@ -287,9 +287,12 @@ def _upload(
 
 @contextmanager
 def start_one_off(
-    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest
+    invocation: Invocation, prepared: PreparedProject, options: RunOptions, manifest: Manifest, *, warns: bool = True
 ) -> Iterator[Task]:
-    """Start a temporary workload and yield its task. The task is yielded as soon as it is running or has exited."""
+    """Start a temporary workload and yield its task. The task is yielded as soon as it is running or has exited.
+
+    `warns` is false if an earlier attempt of the command has reported the warnings about its volumes.
+    """
     client, namespace, manifest = invocation.client, invocation.namespace, with_unique_name(manifest, "run")
     name = manifest["metadata"]["name"]
     causes = WaitCauses(options.timeout_s, outlook="repeat the command once you have removed the cause")
@@ -306,7 +309,8 @@ def start_one_off(
 
     with remove_on_exit(client, manifest, invocation.hooks):
         results = apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
-        _warn_about_volumes(options.service, results)
+        if warns:
+            _warn_about_volumes(options.service, results)
         task = wait_for(poll, options.timeout_s, f"started: {name}", lambda: watch.blocked_s)
         if warning := task.observed.folder_warning:
             warn(describe_kept_files(prepared, warning))

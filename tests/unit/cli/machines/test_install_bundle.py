@@ -31,6 +31,8 @@ with open(os.environ["PIP_SEEN"], "a") as seen:
 for name, text in (("library.py", f"print({os.environ['BUILD']!r})"), ("source.pth", os.environ["SOURCE"])):
     (libraries / name).unlink(missing_ok=True)
     (libraries / name).write_text(text)
+for bytecode in libraries.glob("__pycache__/library.*"):
+    bytecode.unlink()
 if "PIP_KILLS" in os.environ:
     os.kill(os.getppid(), 9)
 program.write_text(f"#!/bin/sh\\nexec {sys.executable} -B -c 'import library'\\n")

@@ -8,7 +8,9 @@ import pytest
 
 from cloudless.client.transport import rpc_catalog
 from cloudless.client.transport.sync_client import Client
+from cloudless.errors import NotFound
 from cloudless.rpc.v1 import artifact_pb2, volume_pb2
+from tests.unit.cli.scripted_coordinator import to_status
 
 
 def receive_push(requests, context):
@@ -29,13 +31,16 @@ def receive_import(requests, context):
 
 
 class Receiver(grpc.GenericRpcHandler):
-    """A coordinator that accepts every upload. All other RPCs return an empty response."""
+    """A coordinator that accepts every upload and has no config. All other RPCs return an empty response."""
 
     def service(self, details):
         for method, receive in ((rpc_catalog.PUSH_ARTIFACT, receive_push), (rpc_catalog.IMPORT_VOLUME, receive_import)):
             if details.method == method.path:
                 codec = method.request.FromString, method.response.SerializeToString
                 return grpc.stream_stream_rpc_method_handler(receive, *codec)
+        if details.method == rpc_catalog.GET_CONFIG.path:
+            status = to_status(NotFound("no such config"))
+            return grpc.unary_unary_rpc_method_handler(lambda request, context: context.abort_with_status(status))
         return grpc.unary_unary_rpc_method_handler(lambda request, context: b"")
 
 
