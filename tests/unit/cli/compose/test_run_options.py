@@ -27,7 +27,7 @@ def pushed(monkeypatch):
 def run(compose, cluster, pushed, monkeypatch):
     """Return the spec of the one-off task and the command's error output. The task is not started."""
     specs = []
-    monkeypatch.setattr(terminal_run, "start_one_off", lambda *args: nullcontext(specs.append(args[-1]["spec"])))
+    monkeypatch.setattr(terminal_run, "start_one_off", lambda *args, **_: nullcontext(specs.append(args[-1]["spec"])))
     monkeypatch.setattr(terminal_run, "follow_task", lambda *_: 0)
 
     def run_command(*words):
@@ -116,7 +116,7 @@ def test_output_that_the_log_has_altered_is_an_error(coordinator, cluster, monke
         return 0
 
     write({"db": {"image": "x"}})
-    monkeypatch.setattr(terminal_run, "start_one_off", lambda *_: nullcontext())
+    monkeypatch.setattr(terminal_run, "start_one_off", lambda *_, **options: nullcontext())
     monkeypatch.setattr(terminal_run, "follow_task", follow_task)
     result = run_cli(coordinator, "compose", "run", "db", "pg_dump")
     assert (result.exit_code, "its output is corrupt" in result.stderr) == (7, True)
