@@ -20,7 +20,7 @@ from cloudless.cli.console.coordinator_pool import CoordinatorPool
 from cloudless.cli.console.proxy import Proxy
 from cloudless.cli.console.server import check_loopback
 from cloudless.errors import InvalidSpec
-from tests.waiting import DEADLINE_S, NEVER_S
+from tests.waiting import DEADLINE_S, NEVER_S, until
 
 TOKEN = "t0ken-of-the-test"
 OWN = {"Authorization": f"Bearer {TOKEN}"}
@@ -232,12 +232,6 @@ def quick_probes(monkeypatch):
 @pytest.fixture
 def quick_timeout(quick_probes, monkeypatch):
     monkeypatch.setattr(coordinator_pool, "READY_TIMEOUT_S", 0.1)
-
-
-async def until(condition):
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 async def send_to_frozen(at, path, **headers):
