@@ -38,6 +38,7 @@ class ImageRegistry:
         self.open = threading.Event()
         self.open.set()
         self.stalls = False
+        self.is_rate_limited = False
         self.layers_asked = 0
         self.login = ""
         self.realm = ""
@@ -142,6 +143,8 @@ def _handler(registry: ImageRegistry) -> type[BaseHTTPRequestHandler]:
                 self.send_header("Location", registry.redirect_url + self.path)
                 self.send_header("Content-Length", "0")
                 return self.end_headers()
+            if registry.is_rate_limited:
+                return self._send(429, b"{}", "application/json", with_body=with_body)
             for prefix, body in registry.forbidden.items():
                 if self.path.startswith(prefix):
                     return self._send(403, body, "application/json", with_body=with_body)

@@ -98,6 +98,15 @@ async def test_a_login_is_exchanged_for_a_token_and_public_images_get_an_anonymo
             await look_up_tag(INFO, registry.image, {})
 
 
+async def test_a_rate_limit_suggests_a_login_only_to_an_anonymous_client():
+    with ImageRegistry(b"") as registry:
+        registry.is_rate_limited = True
+        with pytest.raises(TemporaryError, match=f"rate limit; run `cloudless registry login {registry.address}`"):
+            await look_up_tag(INFO, registry.image, {})
+        with pytest.raises(TemporaryError, match="rate limit; try again later"):
+            await look_up_tag(INFO, registry.image, LOGIN)
+
+
 @pytest.mark.parametrize("info", [{}, INFO])
 async def test_the_login_of_an_https_registry_is_not_sent_to_a_plaintext_token_server(monkeypatch, info):
     send = requests.Session.request
