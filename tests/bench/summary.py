@@ -62,7 +62,16 @@ SUMMARY = (
         "the other compared commands and the code change to one of them. cloudless builds on the client, and Docker "
         "Compose on its server. All engines are Docker 28 with the containerd image store. A prober next to the server "
         "requests the service every 20 ms. Downtime is the gap between its old and new responses, and includes the "
-        "time for which the proxy holds requests."
+        "time for which the proxy holds requests. The measurements start after the first backups.\n\n"
+        "Two ratios miss [their goals](../results/benchmarks.md#missed-goals). In a profile of one service, a changed "
+        "line spends 22% of its time on the client's start and checks, 21% on the build, 14% on the export and "
+        "upload, and 5% on storing the release. The container's replacement takes the remaining 37%, of which a fifth "
+        "is the restore point.\n\n"
+        "In the downtime of `restart`, Docker's stop and start take 55%, which alone is more than Docker Compose's "
+        "downtime. cloudless replaces the container instead of restarting it, and creates the new one only after the "
+        "old one has released its volumes. That adds the assignment (5%), the image's inspection (7%), the network "
+        "rules (6%), the creation (7%) and the copy of the container's files (4%). Draining the connections takes 5%, "
+        "and the readiness check and the release of held requests take 10%."
     )),
     Layout(("first_deploy",), "First deployment",
         "The same project is deployed with a new 450 MB base image, which all three nodes must load. The baseline is "

@@ -28,10 +28,13 @@ from tests.bench.peers.rounds import Command
 from tests.bench.remote.project import BASE_IMAGE, Project, Target
 from tests.integration.cluster import COORDINATORS, LocalCluster
 from tests.integration.cluster_spec import enable_proxy
+from tests.waiting import wait_until
 
 ROUND_TRIP_MS = 50
 SERVER, COMPOSE_SERVER = NODES[0], "compose"
 HOSTS = (SERVER, COMPOSE_SERVER, LAPTOP)
+_BACKUP_POLL_S = 3.0
+_BACKUPS_TIMEOUT_S = 600.0
 _CALM_S = 2.0
 _FIRST_PORT = 18000
 _PORTS_PER_PROJECT = 100
@@ -60,6 +63,16 @@ class Laptop:
             "compose": Target(self.docker_compose, net.host_of(COMPOSE_SERVER), port, has_proxy=False),
         }
         return {tool: Project(self.directory / f"{tool}{size}", size, target) for tool, target in targets.items()}
+
+    def wait_for_backups(self, project: Project) -> None:
+        """Wait until each volume has a verified backup. The first backups would compete with both tools for CPU."""
+
+        def is_verified() -> bool:
+            _, output = project.time_command(self.cloudless, "backup", "list")
+            verified = {line.split()[0] for line in output.splitlines() if " VERIFIED " in line}
+            return verified >= {f"{project.name}/{service}" for service in project.services}
+
+        wait_until(is_verified, _BACKUP_POLL_S, _BACKUPS_TIMEOUT_S)
 
     def measure_round_trip_ms(self) -> float:
         """Return the duration of a TCP handshake with the proxy, which runs once a project has a route."""

@@ -10,7 +10,6 @@ from tests.bench.deploy.laptop import LAPTOP
 from tests.bench.remote.project import Project, require
 from tests.bench.remote.setup import Laptop
 from tests.integration.console_page import chromium
-from tests.waiting import wait_until
 
 _LIBRARY_CALL = """
 import sys, time, cloudless
@@ -31,9 +30,7 @@ def time_plan(laptop: Laptop, project: Project) -> float:
 
 
 def time_backups(laptop: Laptop, project: Project) -> float:
-    volume = f"{project.name}/web"
-    wait_until(lambda: volume in project.time_command(laptop.cloudless, "backup", "list")[1])
-    return _time_output(laptop, project, ("backup", "list"), volume)
+    return _time_output(laptop, project, ("backup", "list"), f"{project.name}/web")
 
 
 def time_rollback(laptop: Laptop, project: Project) -> float:

@@ -108,6 +108,7 @@ def _measure_size(bench: Bench, laptop: Laptop, size: str, rows: list[str], time
     for project in projects.values():
         project.deploy()
         bench.say(f"deployed {project.directory}")
+    laptop.wait_for_backups(projects["cloudless"])
     os.sync()  # Otherwise, writing back the base image would slow down the first rounds.
     for name in rows:
         row = (COMPARED | WITHOUT_PEER)[name]
