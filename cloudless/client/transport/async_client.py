@@ -14,10 +14,10 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from cloudless.adapters.grpc.channel import INSECURE, Dialer, RenewingChannel
-from cloudless.client.transport.errors import to_call_failure, to_failure
+from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover
 from cloudless.client.transport.rpc_catalog import Method
-from cloudless.client.transport.sync_client import CHANNEL_OPTIONS, build_limits, with_request_id
+from cloudless.client.transport.sync_client import CHANNEL_OPTIONS, build_limits, has_effect, with_request_id
 from cloudless.observability import tracing
 
 Q = TypeVar("Q", bound=Message)
@@ -53,7 +53,7 @@ class AsyncClient:
         failed request may have taken effect.
         """
         request = with_request_id(method, request)
-        limits = build_limits(method, timeout_s or self.timeout_s, request.ByteSize())
+        limits = build_limits(method, timeout_s or self.timeout_s, request)
         attempts = Failover(self.addresses, limits, time.monotonic(), self._preferred)
         while True:
             call = self._channel(attempts.address).unary_unary(
@@ -63,7 +63,7 @@ class AsyncClient:
                 timeout = attempts.attempt_timeout_s(time.monotonic())
                 response: A = await call(request, timeout=timeout, metadata=tracing.metadata())
             except grpc.aio.AioRpcError as error:
-                failure = to_call_failure(error, attempts.address, method, request)
+                failure = to_failure(error, attempts.address, has_effect(method, request))
                 await asyncio.sleep(attempts.next_retry_delay(failure, time.monotonic()))
             else:
                 self._preferred = attempts.index

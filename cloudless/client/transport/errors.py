@@ -6,14 +6,12 @@ missing, the transport failed or a different server responded, and the error is 
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 from google.protobuf.message import DecodeError
 from google.rpc.status_pb2 import Status
 
 from cloudless.client.transport.failover import Failure
-from cloudless.client.transport.rpc_method import Method
 from cloudless.errors import (
     OUTCOMES,
     CloudlessError,
@@ -44,13 +42,6 @@ _STATUS_CODE_HINTS = {
         "split the request into smaller requests; the size limit is 1 MiB per manifest and 2 MiB per request"
     ),
 }
-
-
-def to_call_failure(error: Any, address: str, method: Method[Any, Any], request: Any) -> Failure:
-    """Like `to_failure`, for a unary call. A dry run has no effect, so its outcome is never uncertain."""
-    if getattr(request, "dry_run", False):
-        return replace(to_failure(error, address, writes=False), uncertain=False)
-    return to_failure(error, address, method.has_side_effects)
 
 
 def to_failure(error: Any, address: str, writes: bool) -> Failure:

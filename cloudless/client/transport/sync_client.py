@@ -22,7 +22,7 @@ from google.protobuf.message import Message
 
 from cloudless.adapters.grpc.channel import server_name_options, to_channel_credentials, to_grpc_target
 from cloudless.client.transport import cancellation
-from cloudless.client.transport.errors import to_call_failure, to_failure
+from cloudless.client.transport.errors import to_failure
 from cloudless.client.transport.failover import Failover, Failure, Limits, NoCoordinatorReachable
 from cloudless.client.transport.grpc_calls import invoke_unary, read_responses, start_call
 from cloudless.client.transport.level_guard import LevelGuard
@@ -79,14 +79,21 @@ def with_request_id(method: Method[Q, Any], request: Q) -> Q:
     return cast("Q", copy)
 
 
-def build_limits(method: Method[Any, Any], timeout_s: float, request_bytes: int = 0) -> Limits:
+def has_effect(method: Method[Any, Any], request: Message | None) -> bool:
+    """A dry run is retried like a read, and its outcome is never uncertain."""
+    return method.has_side_effects and not getattr(request, "dry_run", False)
+
+
+def build_limits(method: Method[Any, Any], timeout_s: float, request: Message | None = None) -> Limits:
     """Return the time limits of a call.
 
     A large request, such as the manifests of a project, takes longer to process. One coordinator may therefore use half
     of the timeout, which still leaves time to try another coordinator.
     """
-    attempt_s = max(method.attempt_s, timeout_s / 2) if request_bytes > LARGE_REQUEST_BYTES else method.attempt_s
-    return Limits(timeout_s=timeout_s, attempt_s=attempt_s, repeatable=method.repeatable, writes=method.writes)
+    is_large = request is not None and request.ByteSize() > LARGE_REQUEST_BYTES
+    attempt_s = max(method.attempt_s, timeout_s / 2) if is_large else method.attempt_s
+    writes = method.writes and has_effect(method, request)
+    return Limits(timeout_s=timeout_s, attempt_s=attempt_s, repeatable=method.repeatable, writes=writes)
 
 
 class KnownCoordinators(Protocol):
@@ -176,7 +183,7 @@ class Client:
 
     def _call(self, method: Method[Q, A], request: Q, timeout_s: float | None) -> A:
         request = with_request_id(method, request)
-        attempts = self._attempts(method, timeout_s or self.timeout_s, request.ByteSize())
+        attempts = self._attempts(method, timeout_s or self.timeout_s, request)
         while True:
             stub = self._channel(attempts.address).unary_unary(
                 method.path, method.request.SerializeToString, method.response.FromString
@@ -185,7 +192,7 @@ class Client:
             try:
                 response, call = invoke_unary(stub, request, timeout=timeout, metadata=self._metadata())
             except grpc.RpcError as error:
-                failure = to_call_failure(error, attempts.address, method, request)
+                failure = to_failure(error, attempts.address, has_effect(method, request))
             else:
                 self._preferred = attempts.index
                 self._update_known_coordinators(attempts.address, response, call)
@@ -268,10 +275,10 @@ class Client:
         with self._lock:
             self._known.record_response(address, response.header.coordinator_id, coordinator_list)
 
-    def _attempts(self, method: Method[Any, Any], timeout_s: float, request_bytes: int = 0) -> Failover:
+    def _attempts(self, method: Method[Any, Any], timeout_s: float, request: Message | None = None) -> Failover:
         self.before_call()
         self._level_guard.check(method)
-        limits = build_limits(method, timeout_s, request_bytes)
+        limits = build_limits(method, timeout_s, request)
         return Failover(self.addresses, limits, time.monotonic(), self._preferred)
 
     def _channel(self, address: str) -> grpc.Channel:

@@ -48,7 +48,8 @@ def test_attempts_get_more_time_after_a_round_of_timeouts(failures: list[Failure
 @pytest.mark.parametrize(("size", "timeout_s", "attempt_s"), [(500, 60, 2), (50_000, 10, 5), (50_000, 60, 30)])
 @pytest.mark.parametrize("attempts_time_out", [True])
 def test_a_large_request_gets_half_of_the_timeout(size: int, timeout_s: float, attempt_s: float) -> None:
-    assert build_limits(PLAN_WORKLOAD, timeout_s, size).attempt_s == attempt_s
+    request = PLAN_WORKLOAD.request(manifest="x" * size)
+    assert build_limits(PLAN_WORKLOAD, timeout_s, request).attempt_s == attempt_s
 
 
 def test_a_permanent_error_is_raised_immediately() -> None:

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import subprocess
 import sys
+import threading
 from functools import partial
 from unittest.mock import Mock
 
@@ -75,6 +76,23 @@ async def test_only_a_write_has_an_unknown_outcome(call, dying, method, error):
 async def test_a_dry_run_has_no_unknown_outcome(call, dying):
     with pytest.raises(NoCoordinatorReachable):
         await call(APPLY_WORKLOAD, dying, dry_run=True)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("attempts_time_out", [True])
+async def test_a_slow_only_coordinator_gets_another_attempt(call, healthy, dry_run):
+    retried = threading.Event()
+
+    def answer(request):
+        if len(healthy.requests) > 1:
+            retried.set()
+        retried.wait(DEADLINE_S)
+        return APPLY_WORKLOAD.response()
+
+    healthy.answer(APPLY_WORKLOAD, answer)
+    await call(APPLY_WORKLOAD, healthy.address, dry_run=dry_run)
+    assert retried.is_set()
 
 
 async def test_an_idempotent_write_fails_over(call, dying, healthy):
