@@ -80,6 +80,11 @@ async def test_one_that_hangs_is_replaced(reader: ReaderProcess, monkeypatch: py
     assert await reader.read(SMALL) == first
 
 
+async def test_the_start_does_not_count_toward_the_parse_timeout(reader, monkeypatch):
+    monkeypatch.setattr(process, "PARSE_TIMEOUT_S", 0)
+    assert await reader.read(SMALL) == parse_manifests(load_documents(SMALL))
+
+
 async def test_a_caller_who_goes_away_leaves_no_half_answer(reader: ReaderProcess) -> None:
     await reader.read(SMALL)
     held = pid_of(reader)

@@ -33,6 +33,8 @@ from cloudless.errors import InvalidSpec, TooLarge, Unavailable
 PARSE_TIMEOUT_S = 10.0
 """The wall-clock timeout for parsing. Exceeding it means that the host is overloaded, not that the manifest is invalid.
 """
+START_TIMEOUT_S = 60.0
+"""The timeout for a process's first request. If it ends a slow start, each retry repeats the imports and fails too."""
 _ALLOWED_MODULES = (
     "cloudless.core.compose.",
     "cloudless.core.model.",
@@ -85,11 +87,13 @@ class ReaderProcess:
     async def send(self, request: bytes) -> Any:
         """Send a request and return the result. Canceling this method stops the process."""
         process = self._process
+        timeout_s = PARSE_TIMEOUT_S
         if process is None or process.returncode is not None:
             process = await self._start_process()
+            timeout_s = START_TIMEOUT_S
         done = False
         try:
-            async with asyncio.timeout(PARSE_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 kind, payload = await _send_request(process, request)
             done = True
         except TimeoutError as error:
