@@ -34,7 +34,7 @@ PARSE_TIMEOUT_S = 10.0
 """The wall-clock timeout for parsing. Exceeding it means that the host is overloaded, not that the manifest is invalid.
 """
 START_TIMEOUT_S = 60.0
-"""The timeout for a process's first request. If it ends a slow start, each retry repeats the imports and fails too."""
+"""The timeout for a new process's first request, which includes the imports. A retry would have to repeat them."""
 _ALLOWED_MODULES = (
     "cloudless.core.compose.",
     "cloudless.core.model.",

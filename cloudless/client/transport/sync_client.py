@@ -80,7 +80,7 @@ def with_request_id(method: Method[Q, Any], request: Q) -> Q:
 
 
 def has_effect(method: Method[Any, Any], request: Message | None) -> bool:
-    """A dry run is retried like a read, and its outcome is never uncertain."""
+    """Return whether a request can change anything. A dry run cannot, so it is retried like a read."""
     return method.has_side_effects and not getattr(request, "dry_run", False)
 
 
