@@ -63,7 +63,7 @@ def coordinator(coordinator_id: str) -> str:
 def election(lease_id: int) -> str:
     """Return the etcd key of a candidate in the leader election.
 
-    There is one key per lease, because a coordinator never campaigns again with a lost lease.
+    The key is named after the lease that created it, because a coordinator never campaigns again with a lost lease.
     """
     return Kind.ELECTION.declaration.build_key(f"{lease_id:016x}")
 

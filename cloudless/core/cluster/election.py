@@ -23,6 +23,8 @@ The following rules prevent failures that are known from other systems:
 - A new leader performs a fenced write and waits for its state replica to reach the latest revision before it acts.
 - A lost lease is never reused, because the term of its key ended with the lease.
 - A coordinator whose host is shutting down leaves the queue while it contains a coordinator that will keep running.
+- The only coordinator takes a long lease. No other coordinator could take over, and on an overloaded host, a short
+  lease would restart the controllers before they finish anything. It shortens the lease when another one registers.
 """
 
 from __future__ import annotations
@@ -69,6 +71,7 @@ class ElectionView:
     for the current lease. `campaigned_revision` is the revision of its last campaign under this lease, or 0 if it has
     not campaigned. `leading_term` is the term in which it currently acts as leader, or 0 if it is not the leader.
     `has_successor` means that the coordinator's host is shutting down, and that another candidate's host is not.
+    `is_lease_too_long` means that it holds the long lease of an only coordinator, although there are others.
     """
 
     now_s: float
@@ -80,12 +83,14 @@ class ElectionView:
     leading_term: int
     stopping: bool = False
     has_successor: bool = False
+    is_lease_too_long: bool = False
 
 
 class ElectionStep(Enum):
     """The next action that a coordinator takes in the election."""
 
     GRANT_LEASE = "grant-lease"
+    SHORTEN_LEASE = "shorten-lease"
     DROP_LEASE = "drop-lease"
     CAMPAIGN = "campaign"
     START_LEADING = "start-leading"
@@ -111,6 +116,8 @@ class Decision:
 
 def decide(view: ElectionView) -> Decision:
     """Return the next step that a coordinator must take in the election."""
+    if view.is_lease_too_long and not view.stopping:
+        return Decision(ElectionStep.SHORTEN_LEASE)
     if view.leading_term:
         return _decide_as_leader(view)
     if view.stopping:

@@ -27,6 +27,7 @@ from cloudless.coordinator.state.metric_counters import CommitCounters
 from cloudless.coordinator.state.retry import retry_change
 from cloudless.core import keys
 from cloudless.core.cluster.election import (
+    LEASE_SAFETY_FRACTION,
     Decision,
     ElectionRole,
     ElectionStep,
@@ -57,6 +58,7 @@ class LeadershipSettings:
 
     - `lease_ttl_s`: how long a dead leader's key remains if no majority deposes the leader. It must be at least 1.5
       times the election timeout of etcd.
+    - `sole_lease_ttl_s`: the TTL while no other coordinator is registered.
     - `renew_period_s`: the interval between lease renewals.
     - `step_timeout_s`: the timeout of one request to the store.
     - `scope_end_timeout_s`: how long the controllers of a term may take to stop.
@@ -64,6 +66,7 @@ class LeadershipSettings:
     """
 
     lease_ttl_s: int = 4
+    sole_lease_ttl_s: int = 60
     renew_period_s: float = 0.5
     step_timeout_s: float = 1.5
     retry_delay_s: float = 0.1
@@ -102,6 +105,7 @@ class Leadership:
         self._failover = failover or FailoverTrace()
         self._settings = settings or LeadershipSettings()
         self._lease: HeldLease | None = None
+        self._key = ""
         self._registered_lease_id = 0
         self._campaigned_revision = 0
         self._leading_term = 0
@@ -248,7 +252,7 @@ class Leadership:
             self._failover.observe_queue(self._replica.machine.candidates())
         if queue_changed or self._lease is None:  # without a lease, wake up in case the state has just been loaded
             self._wake.set()
-        if any(_announces_shutdown(transition.after) for transition in applied.transitions):
+        if self._is_lease_too_long() or any(_announces_shutdown(change.after) for change in applied.transitions):
             self._wake.set()
 
     async def _decide_until_resigned(self) -> None:
@@ -280,14 +284,22 @@ class Leadership:
         return ElectionView(
             now_s=self._clock.monotonic_s(),
             lease=self._lease,
-            own_key=keys.election(self._lease.id) if self._lease else "",
+            own_key=self._key if self._lease else "",
             queue=machine.candidates(),
             revision=machine.revision,
             campaigned_revision=self._campaigned_revision,
             leading_term=self._leading_term,
             stopping=self._stopping,
             has_successor=self._has_successor(),
+            is_lease_too_long=self._is_lease_too_long(),
         )
+
+    def _is_alone(self) -> bool:
+        return self._replica.machine.coordinators.keys() <= {self._own_id}
+
+    def _is_lease_too_long(self) -> bool:
+        is_long = self._lease is not None and self._lease.ttl_s >= self._settings.sole_lease_ttl_s
+        return is_long and not self._is_alone()
 
     def _has_successor(self) -> bool:
         machine = self._replica.machine
@@ -299,7 +311,10 @@ class Leadership:
         """Execute one election step, and return True if the election loop should exit."""
         match decision.step:
             case ElectionStep.GRANT_LEASE:
-                await self._grant()
+                await self._grant(self._settings.sole_lease_ttl_s if self._is_alone() else self._settings.lease_ttl_s)
+                self._key = keys.election(self.lease_id)
+            case ElectionStep.SHORTEN_LEASE:
+                await self._shorten_lease()
             case ElectionStep.DROP_LEASE:
                 logger.warning("abandoning the session lease: {}", decision.reason)
                 self._forget_lease(self.lease_id)
@@ -323,11 +338,23 @@ class Leadership:
                 pass
         return False
 
-    async def _grant(self) -> None:
+    async def _grant(self, ttl_s: int) -> None:
         sent_s = self._clock.monotonic_s()
-        lease = await self._store.grant(self._settings.lease_ttl_s, timeout_s=self._settings.step_timeout_s)
+        lease = await self._store.grant(ttl_s, timeout_s=self._settings.step_timeout_s)
         self._lease = HeldLease(lease.id, float(lease.ttl_s), sent_s)
         self._campaigned_revision = 0
+
+    async def _shorten_lease(self) -> None:
+        """Attach this coordinator's keys to a new, short lease. The term continues, because the election key keeps its
+        create revision. After a failure, the key may be attached to either lease, so both are abandoned.
+        """
+        try:
+            async with asyncio.timeout(self._settings.lease_ttl_s * LEASE_SAFETY_FRACTION):
+                await self._grant(self._settings.lease_ttl_s)
+                await self._campaign()
+        except (CloudlessError, TimeoutError) as error:
+            logger.warning("abandoning the session lease, which could not be shortened: {!r}", error)
+            self._forget_lease(self.lease_id)
 
     def _forget_lease(self, lease_id: int) -> None:
         if self.lease_id == lease_id:
@@ -347,20 +374,13 @@ class Leadership:
     async def _campaign(self) -> None:
         """Add this coordinator's key to the election queue unless it already exists.
 
-        If the response is lost, the next attempt finds the existing key.
+        An existing key keeps its position, and is attached to the current lease. A lost response is therefore harmless.
         """
         lease = self._lease
         assert lease is not None
-        key = keys.election(lease.id)
         record = LeaderRecord(coordinator_id=self._own_id, campaigned_at_ms=self._clock.wall_ms())
-        txn = Txn(
-            compares=(Compare(key, Target.CREATE, Relation.EQUAL, 0),),
-            then=(
-                Put(key, encode_record(record), lease.id),
-                *(Delete(stale_key) for stale_key in self._list_stale_keys(key)),
-            ),
-            orelse=(Get(key),),
-        )
+        put = Put(self._key, encode_record(record), lease.id)
+        txn = Txn(then=(put, *(Delete(stale_key) for stale_key in self._list_stale_keys(self._key))))
         try:
             if self._registered_lease_id != lease.id:
                 await self._on_lease(lease.id)
@@ -378,7 +398,7 @@ class Leadership:
         """
         assert self._lease is not None
         self._failover.record_phase("elected")
-        key = keys.election(self._lease.id)
+        key = self._key
         # A previous scope that exited by itself may still be releasing its key. If the scope never exits, release the
         # key so that another coordinator can lead.
         if self._scope is not None and not await self._wait_for_scope(self._scope):
@@ -462,7 +482,7 @@ class Leadership:
 
     async def _withdraw(self) -> None:
         """Leave the election queue, but keep the lease, so that this coordinator stays registered."""
-        txn = Txn(then=(Delete(keys.election(self.lease_id)),))
+        txn = Txn(then=(Delete(self._key),))
         result = await self._store.txn(txn, timeout_s=self._settings.step_timeout_s)
         await self._replica.wait_for(result.revision, timeout_s=self._settings.step_timeout_s)
 

@@ -26,6 +26,7 @@ from tests.harness.virtual_time import eventually, freeze, run_virtually, runnin
 from tests.unit.coordinator.coordinators import CLOCK, LEASE_SWEEP_S, Coordinator, Election, announce_shutdown, electing
 
 LEASE_TTL_S = 4
+SOLE_LEASE_TTL_S = 60
 SCHEDULES_A_BLOCK = 20
 
 
@@ -89,6 +90,46 @@ async def test_a_dead_leaders_place_is_taken_when_its_lease_has_run_out() -> Non
 
 
 @virtually
+async def test_the_only_coordinator_keeps_its_term_on_an_overloaded_host() -> None:
+    async with electing(1) as election:
+        leader = await election.leader()
+        for _ in range(10):
+            freeze(15)
+            await election.memory.expire_leases()
+            await asyncio.sleep(1)
+        assert leader.terms == [leader.leadership.leading_term]
+
+
+@virtually
+async def test_the_only_coordinator_keeps_its_term_when_another_joins_and_is_then_replaced_quickly() -> None:
+    async with electing(1) as election:
+        first = await election.leader()
+        joiner = Coordinator("joiner", FaultyStore(election.memory), election.history)
+        election.all.append(joiner)
+        async with running(joiner.run()):
+            await asyncio.sleep(2 * SOLE_LEASE_TTL_S)
+            assert first.terms == [first.leadership.leading_term]
+            assert set(joiner.replica.machine.coordinators) == {first.id, joiner.id}
+            first.store.cut = True
+            assert await election.leader(but=first, within_s=LEASE_TTL_S + LEASE_SWEEP_S + 1) is joiner
+            assert election.leaders() == [joiner]
+
+
+@pytest.mark.parametrize("fault", [REFUSED, REQUEST_LOST, ANSWER_LOST])
+@virtually
+async def test_a_leader_that_cannot_shorten_its_lease_stops_leading(fault: Fault) -> None:
+    async with electing(1) as election:
+        first = await election.leader()
+        first.store.choose = always(fault)
+        joiner = Coordinator("joiner", FaultyStore(election.memory), election.history)
+        election.all.append(joiner)
+        async with running(joiner.run()):
+            await eventually(lambda: first.leadership._scope is None, within_s=LEASE_TTL_S)
+            first.store.choose = always(Fault())
+            await eventually(lambda: len(election.leaders()) == 1, within_s=2 * LEASE_TTL_S)
+
+
+@virtually
 async def test_a_leaders_write_that_arrives_after_its_term_is_fenced() -> None:
     async with electing() as election:
         leader = await election.leader()
@@ -105,7 +146,7 @@ async def test_a_leaders_write_that_arrives_after_its_term_is_fenced() -> None:
         assert successor.leadership.leader_changes_total == 2
 
 
-@pytest.mark.parametrize("seconds", [1.0, 3.0, 5.0, 60.0])
+@pytest.mark.parametrize("seconds", [1.0, 30.0, 61.0, 600.0])
 @virtually
 async def test_a_frozen_process_does_nothing_of_its_old_term_after_another_took_over(seconds: float) -> None:
     async with electing(1) as election:
@@ -113,7 +154,7 @@ async def test_a_frozen_process_does_nothing_of_its_old_term_after_another_took_
         term = frozen.leadership.leading_term
         written = len(election.history)
         freeze(seconds)
-        if seconds > LEASE_TTL_S:
+        if seconds > SOLE_LEASE_TTL_S:
             assert frozen.leadership.leading_term == 0, "whoever asks is told the truth at once"
             await election.memory.expire_leases()  # what the store did meanwhile; nothing else has run yet
             await asyncio.sleep(5)
