@@ -21,7 +21,7 @@ from cloudless.etcd.binary_lookup import EtcdBinary
 from cloudless.etcd.known_releases import NoRelease, find_architecture
 from cloudless.etcd.version_policy import Version
 
-_TIMEOUT_S = 10.0
+_TIMEOUT_S = 60.0
 _BUMP_REVISION_FLAG = "--bump-revision"
 
 
@@ -32,7 +32,10 @@ def find_etcdutl(binary: EtcdBinary, environ: Mapping[str, str] | None = None) -
     """
     skipped: list[str] = []
     for path in dict.fromkeys(_candidates(binary, os.environ if environ is None else environ)):
-        reason = _find_rejection_reason(path, binary.version)
+        try:
+            reason = _find_rejection_reason(path, binary.version)
+        except subprocess.TimeoutExpired:
+            reason = f"it did not respond within {_TIMEOUT_S:g} s, so the host may be overloaded"
         if not reason:
             return path
         skipped.append(f"{path}: {reason}")
@@ -90,6 +93,6 @@ def _run(path: Path, *arguments: str) -> str:
             env=environment,
             stdin=subprocess.DEVNULL,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError:
         return ""
     return result.stdout + result.stderr
