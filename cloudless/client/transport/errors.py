@@ -99,7 +99,7 @@ def _error_from_status(code: str, details: str, address: str, writes: bool) -> C
             hint="check whether the change was applied before you retry",
         )
     if code in _TRANSIENT_CODES:
-        hint = f"{_STATUS_HINT}; if the coordinators are only busy, use `cloudless --timeout 60 COMMAND`"
+        hint = f"{_STATUS_HINT}; if the coordinators are only busy, add `--timeout 60` before the name of the command"
         return StoreTimeout(f"{address} did not respond in time", hint=hint)
     error_class = next((cls for cls, outcome in OUTCOMES.items() if outcome.grpc_status == code), CloudlessError)
     return _create_error(error_class, f"{address}: {details or code}", _STATUS_CODE_HINTS.get(code, ""))
