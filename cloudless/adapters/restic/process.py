@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import os
 import sys
 import time
 from collections import deque
@@ -17,6 +16,7 @@ from cloudless.adapters.restic import supervisor
 from cloudless.adapters.restic.binary_lookup import find_restic
 from cloudless.adapters.restic.environment import build_environment, open_memory_file, open_options
 from cloudless.adapters.restic.failures import UNREACHABLE, find_cause, find_s3_rejection, parse_error_line
+from cloudless.adapters.restic.process_usage import read_cpu_s, read_cpu_wait_s, read_io_bytes
 from cloudless.adapters.restic.stall_detector import StallDetector
 from cloudless.core.backups.volumes.repository_access import RepositoryAccess
 from cloudless.errors import BackupError
@@ -129,10 +129,10 @@ class _RunningCommand:
         if self._is_paused or (self._command.is_waiting is not None and self._command.is_waiting()):
             self._stalls.record_wait(time.monotonic())
         with suppress(OSError):
-            counters = dict(line.split(": ") for line in Path(f"/proc/{self._restic_pid}/io").read_text().splitlines())
-            self._stalls.record_io(int(counters["rchar"]) + int(counters["wchar"]), time.monotonic())
-            ticks = Path(f"/proc/{self._restic_pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-            self._stalls.record_cpu(sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"), time.monotonic())
+            self._stalls.record_cpu_wait(read_cpu_wait_s(str(self._process.pid)), time.monotonic())
+        with suppress(OSError):
+            self._stalls.record_io(read_io_bytes(self._restic_pid), time.monotonic())
+            self._stalls.record_cpu(read_cpu_s(self._restic_pid), time.monotonic())
         if self._stalls.is_stalled(time.monotonic()):
             cause, detail = find_cause(self._list_messages())
             detail = detail or f"no data was transferred for {self._command.stall_timeout_s:g} seconds"

@@ -14,6 +14,8 @@ TRANSFER_BYTES_MIN = 64 << 10
 """The amount of I/O that counts as progress. An idle Go program also reads and writes a few bytes."""
 CPU_MIN_S = 3.0
 """The CPU time that counts as progress. A restore sets the metadata of all files without any output or transfer."""
+TIMEOUT_FACTOR_MAX = 10
+"""How far waiting for a CPU extends the timeout. The idle threads of a stuck restic also wait on a busy host."""
 OPEN_ATTEMPTS_MAX = 2
 _REQUEST_OUTCOME = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
 _ELAPSED_TIME = re.compile(r'^\[[\d:]+\]|"seconds_\w+":\d+,?')
@@ -29,6 +31,8 @@ class StallDetector:
         self._output_bytes = 0
         self._transferred_bytes = 0
         self._cpu_s = 0.0
+        self._cpu_wait_s = 0.0
+        self._idle_since_s = now_s
         self._failing_since_s: dict[str, float] = {}
         self._open_failures = 0
         self._is_rejected = False
@@ -51,6 +55,13 @@ class StallDetector:
         if total_s >= self._cpu_s + CPU_MIN_S:
             self._cpu_s, self._progress_at_s = total_s, now_s
 
+    def record_cpu_wait(self, total_s: float, now_s: float) -> None:
+        """Exclude the time without a CPU from the timeout. restic has a low priority, so a busy host delays it."""
+        waited_s = max(0.0, total_s - self._cpu_wait_s)  # the total decreases when a thread exits
+        self._cpu_wait_s = total_s
+        idle_since_s = max(self._progress_at_s, self._idle_since_s)
+        self._idle_since_s = min(now_s, idle_since_s + waited_s)
+
     def record_error(self, message: str, now_s: float) -> None:
         match = _REQUEST_OUTCOME.match(message)
         if match is None:
@@ -66,4 +77,7 @@ class StallDetector:
     def is_stalled(self, now_s: float) -> bool:
         if self._is_rejected or self._open_failures >= OPEN_ATTEMPTS_MAX:
             return True
-        return now_s - min([self._progress_at_s, *self._failing_since_s.values()]) > self._timeout_s
+        if now_s - self._progress_at_s > TIMEOUT_FACTOR_MAX * self._timeout_s:
+            return True
+        idle_since_s = max(self._progress_at_s, self._idle_since_s)
+        return now_s - min([idle_since_s, *self._failing_since_s.values()]) > self._timeout_s

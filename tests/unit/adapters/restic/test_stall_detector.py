@@ -46,3 +46,27 @@ def test_computation_is_progress_but_idling_is_not():
     stalls.record_cpu(10.5, 200)
     assert not stalls.is_stalled(200)
     assert stalls.is_stalled(221)
+
+
+def test_time_without_a_cpu_does_not_count_toward_the_timeout():
+    starved, idle = StallDetector(30, 0), StallDetector(30, 0)
+    for now_s in range(400):
+        starved.record_cpu_wait(now_s * 0.875, now_s)
+        idle.record_cpu_wait(now_s * 0.25, now_s)
+        assert starved.is_stalled(now_s) == (now_s > 240)
+        assert idle.is_stalled(now_s) == (now_s > 40)
+
+
+def test_threads_that_wait_for_a_cpu_at_the_same_time_do_not_extend_a_later_timeout():
+    stalls = StallDetector(30, 0)
+    stalls.record_cpu_wait(500, 100)
+    stalls.record_cpu_wait(20, 101)
+    assert not stalls.is_stalled(130)
+    assert stalls.is_stalled(131)
+
+
+def test_a_stuck_restic_is_detected_even_if_its_threads_always_wait_for_a_cpu():
+    stalls = StallDetector(30, 0)
+    for now_s in range(400):
+        stalls.record_cpu_wait(now_s * 3, now_s)
+        assert stalls.is_stalled(now_s) == (now_s > 300)
