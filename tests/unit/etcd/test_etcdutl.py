@@ -23,6 +23,5 @@ def test_the_tool_beside_etcd_is_found(tmp_path):
 
 def test_a_slow_tool_is_not_reported_as_an_unsupported_version(tmp_path, monkeypatch):
     monkeypatch.setattr(etcdutl, "_TIMEOUT_S", 0.1)
-    monkeypatch.setattr(etcdutl.cache, "list_all_cached", lambda _: [])
-    with pytest.raises(ToolMissing, match=r"etcdutl: it did not respond within 0\.1 s"):
+    with pytest.raises(ToolMissing, match=r"etcdutl did not respond within 0\.1 s"):
         search(tmp_path, "exec sleep 30")
