@@ -34,8 +34,10 @@ def find_etcdutl(binary: EtcdBinary, environ: Mapping[str, str] | None = None) -
     for path in dict.fromkeys(_candidates(binary, os.environ if environ is None else environ)):
         try:
             reason = _find_rejection_reason(path, binary.version)
-        except subprocess.TimeoutExpired:
-            reason = f"it did not respond within {_TIMEOUT_S:g} s, so the host may be overloaded"
+        except subprocess.TimeoutExpired as error:
+            raise ToolMissing(
+                f"{path} did not respond within {_TIMEOUT_S:g} s", hint="the host may be overloaded, so try again later"
+            ) from error
         if not reason:
             return path
         skipped.append(f"{path}: {reason}")

@@ -160,6 +160,7 @@ class Components:
             self.clock,
             lead,
             on_lease=self._register,
+            is_only_member=lambda: len(self.members.list) == 1,
             settings=LeadershipSettings(lease_ttl_s=max(4, 2 * PROFILES[self.settings.profile].lease_ttl_min_s)),
             counters=build_commit_counters(metrics, "leader"),
             failover=self.failover,

@@ -127,7 +127,7 @@ def _leadership_metrics(components: Components) -> dict[str, Value]:
     )
     return {
         "info": {info_labels: 1.0},
-        "is_leader": float(leadership.leading_term > 0),
+        "is_leader": float(leadership.leading_term > 0 and components.replica.find_leader() is not None),
         "term": float(leader.term if leader else 0),
         "candidates": float(len(machine.candidates())),
         "terms_won": float(leadership.terms_won_total),

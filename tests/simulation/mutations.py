@@ -570,7 +570,7 @@ MASKED: tuple[Mutation, ...] = (
         (
             Patch(
                 "cloudless.coordinator.controllers.node_liveness:LivenessController.run",
-                "if now_s - due_s > self.FROZEN_AFTER_S:",
+                "if now_s - due_s > self.FROZEN_AFTER_S or is_store_hanging:",
                 "if False:",
             ),
         ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from loguru import logger
 
 from cloudless.coordinator.agents.heartbeats import HeartbeatTable
-from cloudless.coordinator.state.cluster_state_replica import QUORUM_LOST_S, Replica
+from cloudless.coordinator.state.cluster_state_replica import QUORUM_LOST_S, STALE_S, Replica
 from cloudless.coordinator.state.group_commit import Committer
 from cloudless.coordinator.state.transaction_commit import commit_changes
 from cloudless.core import keys
@@ -53,7 +53,8 @@ class LivenessController:
         started_s = due_s = self._clock.monotonic_s()
         while True:
             now_s = self._clock.monotonic_s()
-            if now_s - due_s > self.FROZEN_AFTER_S:
+            is_store_hanging = self._replica.staleness_s > STALE_S  # agents cannot connect in the meantime
+            if now_s - due_s > self.FROZEN_AFTER_S or is_store_hanging:
                 started_s = now_s
             timeout_s = node_timeout_s(len(self._replica.machine.nodes), self._period_s, self._timeout_s)
             delay_s = max(self.PERIOD_MIN_S, self.PERIOD_FRACTION * timeout_s)

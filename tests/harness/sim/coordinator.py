@@ -82,6 +82,7 @@ class CoordinatorLife:
             clock,
             self._lead,
             on_lease=self._register,
+            is_only_member=lambda: True,  # leaves the decision to the registrations
             settings=LeadershipSettings(lease_ttl_s=world.lease_ttl_s),
         )
         issuer = world.find_issuer(self)

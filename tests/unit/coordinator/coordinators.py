@@ -41,6 +41,7 @@ class Coordinator:
     store: FaultyStore
     history: list[Done]
     crash: bool = False
+    is_only_member: bool = True
     fenced: int = 0
     terms: list[int] = field(default_factory=list)
 
@@ -48,7 +49,7 @@ class Coordinator:
         self.replica = Replica(self.store, CLOCK)
         self.leadership = Leadership(
             self.id, self.store, self.replica, CLOCK, self._lead, on_lease=self._register,
-            settings=LeadershipSettings(lease_ttl_s=4),
+            is_only_member=lambda: self.is_only_member, settings=LeadershipSettings(lease_ttl_s=4),
         )  # fmt: skip
 
     async def run(self) -> None:

@@ -58,7 +58,7 @@ class LeadershipSettings:
 
     - `lease_ttl_s`: how long a dead leader's key remains if no majority deposes the leader. It must be at least 1.5
       times the election timeout of etcd.
-    - `sole_lease_ttl_s`: the TTL while no other coordinator is registered.
+    - `sole_lease_ttl_s`: the TTL while no other coordinator is registered or has an etcd member.
     - `renew_period_s`: the interval between lease renewals.
     - `step_timeout_s`: the timeout of one request to the store.
     - `scope_end_timeout_s`: how long the controllers of a term may take to stop.
@@ -92,6 +92,7 @@ class Leadership:
         lead: Lead,
         *,
         on_lease: Callable[[int], Awaitable[None]],
+        is_only_member: Callable[[], bool],
         settings: LeadershipSettings | None = None,
         counters: CommitCounters | None = None,
         failover: FailoverTrace | None = None,
@@ -102,6 +103,7 @@ class Leadership:
         self._clock = clock
         self._lead = lead
         self._on_lease = on_lease
+        self._is_only_member = is_only_member
         self._failover = failover or FailoverTrace()
         self._settings = settings or LeadershipSettings()
         self._lease: HeldLease | None = None
@@ -252,7 +254,7 @@ class Leadership:
             self._failover.observe_queue(self._replica.machine.candidates())
         if queue_changed or self._lease is None:  # without a lease, wake up in case the state has just been loaded
             self._wake.set()
-        if self._is_lease_too_long() or any(_announces_shutdown(change.after) for change in applied.transitions):
+        if any(_announces_shutdown(transition.after) for transition in applied.transitions):
             self._wake.set()
 
     async def _decide_until_resigned(self) -> None:
@@ -295,7 +297,7 @@ class Leadership:
         )
 
     def _is_alone(self) -> bool:
-        return self._replica.machine.coordinators.keys() <= {self._own_id}
+        return self._is_only_member() and self._replica.machine.coordinators.keys() <= {self._own_id}
 
     def _is_lease_too_long(self) -> bool:
         is_long = self._lease is not None and self._lease.ttl_s >= self._settings.sole_lease_ttl_s
@@ -500,6 +502,8 @@ class Leadership:
         """
         while True:
             await self._clock.sleep(self._settings.renew_period_s)
+            if self._is_lease_too_long():
+                self._wake.set()
             lease = self._lease
             # An etcd member with a hanging disk accepts no writes, but it still renews leases.
             if lease is None or self._replica.staleness_s > self._settings.renewal_staleness_max_s:

@@ -398,6 +398,23 @@ async def test_a_leader_that_was_frozen_does_not_take_its_own_sleep_for_everybod
 
 
 @virtually
+async def test_nodes_that_cannot_connect_while_etcd_hangs_are_not_marked_unreachable():
+    async with leading() as cluster:
+        await three_nodes(cluster)
+        heard = HeartbeatTable(CLOCK)
+        controller = LivenessController(cluster.replica, heard, CLOCK, NODE_TIMEOUT_S)
+        async with running(controller.run(TERM, cluster.committer)):
+            async with running(beat(heard, "n1", "n2", "n3")):
+                await asyncio.sleep(20)
+                cluster.store.cut = True
+                await asyncio.sleep(5)
+            writes = []
+            cluster.committer.commit = lambda *arguments, **_: writes.append(arguments) or asyncio.Future()
+            await asyncio.sleep(20)
+            assert writes == []
+
+
+@virtually
 async def test_the_leader_writes_how_far_a_node_can_be_relied_on_and_seldom() -> None:
     async with leading() as cluster:
         await three_nodes(cluster)

@@ -115,6 +115,18 @@ async def test_the_only_coordinator_keeps_its_term_when_another_joins_and_is_the
             assert election.leaders() == [joiner]
 
 
+@virtually
+async def test_the_lease_is_short_once_etcd_has_another_member_even_if_it_has_not_registered():
+    async with electing(1) as election:
+        first = await election.leader()
+        first.is_only_member = False
+        await asyncio.sleep(1)
+        assert first.terms == [first.leadership.leading_term]
+        first.store.cut = True
+        await eventually(lambda: not election.memory_queue(), within_s=LEASE_TTL_S + LEASE_SWEEP_S + 1)
+        assert election.leaders() == []
+
+
 @pytest.mark.parametrize("fault", [REFUSED, REQUEST_LOST, ANSWER_LOST])
 @virtually
 async def test_a_leader_that_cannot_shorten_its_lease_stops_leading(fault: Fault) -> None:
@@ -268,7 +280,7 @@ async def test_registration_is_repeated_until_it_succeeds_and_comes_before_stand
     async def lead(term: int, committer: Committer) -> None:
         await asyncio.Event().wait()
 
-    leadership = Leadership("c1", store, replica, CLOCK, lead, on_lease=register)
+    leadership = Leadership("c1", store, replica, CLOCK, lead, on_lease=register, is_only_member=lambda: False)
     async with running(replica.run(), leadership.run()):
         await eventually(lambda: leadership.leading_term > 0)
         await asyncio.sleep(10)
