@@ -409,7 +409,7 @@ async def test_nodes_that_cannot_connect_while_etcd_hangs_are_not_marked_unreach
                 cluster.store.cut = True
                 await asyncio.sleep(5)
             writes = []
-            cluster.committer.commit = lambda *arguments, **_: writes.append(arguments) or asyncio.Future()
+            cluster.committer.commit_all = lambda *arguments, **_: writes.append(arguments) or asyncio.Future()
             await asyncio.sleep(20)
             assert writes == []
 
