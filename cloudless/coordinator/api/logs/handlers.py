@@ -36,6 +36,7 @@ from cloudless.coordinator.api.logs.source_selection import (
     count_omitted_tasks,
     get_tail_lines,
     is_log_complete,
+    list_replaced_offline_tasks,
     list_target_tasks,
     select_log_sources,
 )
@@ -184,7 +185,10 @@ class _LogStream:
         """
         watcher = asyncio.create_task(self._trigger_reselection()) if self._request.follow else None
         try:
+            notices = self._describe_skipped_tasks() if self._first else []
             self._start_readers()
+            for notice in notices:
+                yield pb.ReadLogsResponse(notice=notice)
             while self._readers or self._expects_output():
                 part = await self._queue.get()
                 if isinstance(part, pb.ReadLogsResponse):
@@ -197,6 +201,12 @@ class _LogStream:
         finally:
             if watcher is not None:
                 watcher.cancel()
+
+    def _describe_skipped_tasks(self) -> list[str]:
+        view = self._access.view
+        skipped = list_replaced_offline_tasks(view, list(list_target_tasks(view, self._target)))
+        node_ids = sorted({task.desired.node_id for task in skipped})
+        return [f"the logs of replaced tasks are missing, because node {node_id} is offline" for node_id in node_ids]
 
     def _expects_output(self) -> bool:
         return is_following(self._request) and not is_log_complete(self._access.view, self._target, self._read_attempts)

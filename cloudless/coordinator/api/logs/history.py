@@ -97,7 +97,7 @@ class HistoryReader:
         self._request = request
         self._target = target
         self._tasks = [task for task in list_target_tasks(view, target) if task.observed is not None]
-        self._current_ids = {task.id for task in select_initial_tasks(self._tasks)}
+        self._current_ids = {task.id for task in select_initial_tasks(view, self._tasks)}
         self._pumps: list[asyncio.Task[None]] = []
 
     async def read(self) -> AsyncGenerator[pb.ReadLogsResponse, None]:

@@ -3,6 +3,7 @@ cluster state.
 
 - For a single task, only that task is selected.
 - For a workload, the live tasks are selected first. If there are none, the terminated tasks are selected.
+- Replaced tasks on offline nodes are skipped, because they cannot be reported as terminated until the node returns.
 - When logs are followed, new tasks and new attempts are added later, and each is read from its start.
 
 An attempt is never selected again if it was already read, or if it existed but was skipped in the first selection.
@@ -84,7 +85,7 @@ def select_log_sources(
             LogSource(task, _attempt(task), from_start=True)
             for task in new[: max(0, CONCURRENT_TASKS_MAX - len(active_task_ids))]
         ]
-    selected = select_initial_tasks(tasks)[-CONCURRENT_TASKS_MAX:]  # the newest
+    selected = select_initial_tasks(view, tasks)[-CONCURRENT_TASKS_MAX:]  # the newest
     selected_ids = {task.id for task in selected}
     read_attempts.update((task.id, _attempt(task)) for task in tasks if task.id not in selected_ids)
     return [LogSource(task, _attempt(task), from_start=False) for task in selected]
@@ -99,13 +100,27 @@ def count_omitted_tasks(view: View, target: LogTarget) -> int:
     """Return the number of tasks that exceed the limit on concurrent log streams. The logs of these tasks are omitted
     when streaming starts.
     """
-    return max(0, len(select_initial_tasks(list(list_target_tasks(view, target)))) - CONCURRENT_TASKS_MAX)
+    return max(0, len(select_initial_tasks(view, list(list_target_tasks(view, target)))) - CONCURRENT_TASKS_MAX)
 
 
-def select_initial_tasks(tasks: Sequence[Task]) -> list[Task]:
+def select_initial_tasks(view: View, tasks: Sequence[Task]) -> list[Task]:
     """Return the active tasks, or the terminated tasks if no task is active. Log streams start with these tasks."""
-    reported = [task for task in tasks if task.observed is not None]
+    skipped_ids = {task.id for task in list_replaced_offline_tasks(view, tasks)}
+    reported = [task for task in tasks if task.observed is not None and task.id not in skipped_ids]
     return [task for task in reported if not task.ended] or reported
+
+
+def list_replaced_offline_tasks(view: View, tasks: Sequence[Task]) -> list[Task]:
+    """Return the unfinished tasks on offline nodes whose slots another task has taken over."""
+    filled_slots = {task.desired.slot for task in tasks if task.wanted and task.observed is not None}
+    unfinished = (task for task in tasks if task.observed is not None and not task.ended)
+    replaced = (task for task in unfinished if not task.wanted and task.desired.slot in filled_slots)
+    return [task for task in replaced if not _is_reachable(view, task.desired.node_id)]
+
+
+def _is_reachable(view: View, node_id: str) -> bool:
+    node = view.nodes.get(node_id)
+    return node is not None and node.reachable
 
 
 def is_log_complete(view: View, target: LogTarget, read_attempts: MutableMapping[str, int]) -> bool:

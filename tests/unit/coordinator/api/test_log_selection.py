@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cloudless.coordinator.api.logs import source_selection
+from cloudless.coordinator.api.logs.handlers import _LogStream
 from cloudless.coordinator.api.logs.source_selection import (
     LogTarget,
     count_omitted_tasks,
@@ -15,6 +18,7 @@ from cloudless.coordinator.api.logs.source_selection import (
 )
 from cloudless.core.model import RestartCondition, RestartPolicy, TaskState
 from cloudless.core.orchestration import plan_workload
+from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest
 from tests.harness.builders import TestCluster, build_workload
 
 S = TaskState
@@ -168,3 +172,37 @@ def test_the_runs_of_a_job_are_read_in_their_order_the_newest_if_there_are_many(
     monkeypatch.setattr(source_selection, "CONCURRENT_TASKS_MAX", 2)
     world.first = True
     assert world.look() == [(task_id, False) for task_id in runs[-2:]]
+
+
+@pytest.mark.parametrize(
+    ("is_reachable", "is_replaced", "skipped"), [(False, True, 1), (True, True, 0), (False, False, 0)]
+)
+def test_only_a_replaced_task_on_an_offline_node_is_skipped(is_reachable, is_replaced, skipped) -> None:
+    world = World(replicas=1)
+    (old,) = world.ids
+    world.report(old, S.RUNNING)
+    world.cluster.add_node("n1")
+    world.cluster.set_reachable("n0", False)
+    world.plan()
+    (new,) = set(world.ids) - {old}
+    if is_replaced:
+        world.report(new, S.RUNNING)
+    world.cluster.set_reachable("n0", is_reachable)
+    assert [task_id for task_id, _ in world.look()] == [old, new][skipped : 1 + is_replaced]
+
+
+async def test_a_skipped_task_causes_a_notice_instead_of_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World(replicas=1)
+    (old,) = world.ids
+    world.report(old, S.RUNNING)
+    world.cluster.add_node("n1")
+    world.cluster.set_reachable("n0", False)
+    world.plan()
+    (new,) = set(world.ids) - {old}
+    world.report(new, S.RUNNING)
+    read = AsyncMock()
+    monkeypatch.setattr(_LogStream, "_stream_from_agent", read)
+    stream = _LogStream(SimpleNamespace(view=world.cluster.machine), None, ReadLogsRequest(), world.choice)
+    notices = [part.notice async for part in stream.run()]
+    assert notices == ["the logs of replaced tasks are missing, because node n0 is offline"]
+    assert [call.args[0].task.id for call in read.call_args_list] == [new]
