@@ -6,9 +6,12 @@ print no lines, and a command that another client sends at the same moment can s
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterable
 
+from cloudless.client.progress import report
+from cloudless.core.text.durations import format_duration
 from cloudless.core.waits import WaitReason
 from cloudless.errors import WaitTimeout
 from cloudless.rpc.v1.workload_pb2 import GetRolloutResponse, RolloutWait
@@ -23,6 +26,8 @@ class WaitCauses:
     def __init__(self, timeout_s: float, *, outlook: str = _STAYS_PENDING) -> None:
         self._outlook = outlook
         self._settle_s = min(SETTLE_S, timeout_s / 2)
+        self._expires_s = time.monotonic() + timeout_s
+        self._has_reported_limit = math.isinf(timeout_s)
         self._since_s: dict[str, tuple[str, float]] = {}
         self._causes: dict[str, RolloutWait] = {}
 
@@ -31,6 +36,10 @@ class WaitCauses:
         if name not in self._since_s or self._since_s[name][0] != wait.reason:
             self._since_s[name] = wait.reason, now_s
         self._causes[name] = wait if now_s - self._since_s[name][1] >= self._settle_s else RolloutWait()
+        if self._causes[name].reason == WaitReason.NODE_UNAVAILABLE.code and not self._has_reported_limit:
+            self._has_reported_limit = True
+            limit = format_duration(max(1, math.ceil(self._expires_s - now_s)))
+            report(f"a node is unavailable, so this command waits for up to {limit}; --wait-timeout sets the limit")
 
     def add_cause(self, progress: str, response: GetRolloutResponse) -> str:
         """Append the cause to a description of a workload's progress, unless the description already has it."""

@@ -112,3 +112,13 @@ def test_a_backoff_does_not_repeat_the_error_of_the_task(coordinator):
     serve(coordinator, pending(wait=backoff, hindrances=["1 task: no such path"]))
     text = run(coordinator, *START, "--wait-timeout", "0.2").stderr
     assert ("1 task: no such path" in text, "terminated" in text) == (True, False)
+
+
+@pytest.mark.usefixtures("_no_delay")
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_wait_for_an_offline_node_names_its_limit_once(coordinator, command):
+    serve(coordinator, pending(wait=OFFLINE))
+    responses = iter([pending(wait=OFFLINE)] * 3)
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda _: next(responses, ready()))
+    done = run(coordinator, *command, "--wait-timeout", "5430")
+    assert (done.exit_code, done.stderr.count("this command waits for up to 1h30m; --wait-timeout")) == (0, 1)
