@@ -79,6 +79,7 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
     tasks = [task for task in list_tasks(client, namespace, workload) if slot in (None, task.desired.slot)]
     running = [(task.desired.run, task.desired.slot, task.desired.id) for task in tasks if task.state == "RUNNING"]
     if not running:
+        _reject_stopped_service(client, namespace, workload)
         where = "" if slot is None else f" in slot {slot}"
         newest = {task.desired.slot: task for task in sorted(tasks, key=lambda task: task.desired.created_at_ms)}
         unknown = next((task.desired for task in newest.values() if task.state == "UNKNOWN"), None)
@@ -93,6 +94,18 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
             hint=f"run `cloudless workload explain {namespace}/{workload}` to see why no task is running",
         )
     return min(running)[-1]
+
+
+def _reject_stopped_service(client: Client, namespace: str, name: str) -> None:
+    from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
+
+    try:
+        workload = client.call(GET_WORKLOAD, GetWorkloadRequest(namespace=namespace, name=name)).workload
+    except CloudlessError:  # The caller reports the missing task.
+        return
+    if is_stopped(workload) and not has_pending_start(workload):
+        service = get_service_name(workload)
+        raise NotFound(f"service {service} is stopped", hint=f"start it with `cloudless compose start {service}`")
 
 
 def complete_task_id(
