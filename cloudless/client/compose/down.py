@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from cloudless.client.compose.conversion_inputs import collect_file_facts
 from cloudless.client.compose.deployed_project import list_volume_copies, list_volumes
 from cloudless.client.compose.hooks import Confirmation, Hooks
-from cloudless.client.compose.identity.project_metadata import update_record
+from cloudless.client.compose.identity.project_metadata import list_records, update_record
 from cloudless.client.compose.identity.project_name_conflicts import (
     describe_unknown_origin,
     open_project,
@@ -28,9 +28,10 @@ from cloudless.core.compose.plan.down import DownPlan, DownSelection, plan_down
 from cloudless.core.compose.plan.metadata import record_removal
 from cloudless.core.compose.plan.project_workloads import get_service_name, mounts_volume, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
+from cloudless.core.compose.resolve.consistency_checks import suggest_name
 from cloudless.core.compose.safeguards.risk import RENAME_REMEDY, Risk, RiskKind
 from cloudless.core.text.folder_names import describe_volume_name, is_folder_name
-from cloudless.errors import NoSpace
+from cloudless.errors import CloudlessError, NoSpace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.workload_pb2 import Workload
 
@@ -73,6 +74,10 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
             review.confirm([Risk(RiskKind.OTHER_PROJECT, problem, RENAME_REMEDY)])
         else:  # In a terminal, the deletion prompt is the only question.
             warn(f"{unknown_origin}; {RENAME_REMEDY}")
+    if not (deployed.services or deployed.one_offs or volumes or record.name):
+        warn(_describe_missing_project(client, namespace))
+    elif not plan.removals and not plan.deletions:
+        report(f"the project has no services to remove in namespace {namespace}")
     if options.dry_run:
         return _list_removed(plan)
     if plan.deletions and not options.assume_yes:
@@ -100,6 +105,13 @@ def remove_services(
 ) -> None:
     _record_volumes(client, namespace, project_name, workloads)
     remove_workloads(client, workloads, options.timeout_s, stop_timeout=options.stop_timeout)
+
+
+def _describe_missing_project(client: Client, namespace: str) -> str:
+    names = []
+    with suppress(CloudlessError):  # A credential may be limited to one namespace.
+        names = [record.name or other for other, record in list_records(client) if other != namespace]
+    return f"nothing to remove, because namespace {namespace} has no Compose project{suggest_name(namespace, names)}"
 
 
 def _list_removed(plan: DownPlan[Workload]) -> list[tuple[str, str]]:
@@ -148,8 +160,6 @@ def _omit_unrelated_volumes(plan: DownPlan[Workload]) -> DownPlan[Workload]:
 
 
 def _report_leftovers(namespace: str, plan: DownPlan[Workload], selection: DownSelection) -> None:
-    if not plan.removals and not plan.deletions:
-        report(f"the project has no services to remove in namespace {namespace}")
     if kept := ", ".join(plan.kept_volumes):
         plural, owner, target = ("s", "their", "them") if len(plan.kept_volumes) > 1 else ("", "its", "it")
         # A plain `down -v` could also delete the remaining services, or select another project.

@@ -166,3 +166,13 @@ def test_removing_one_service_lists_only_its_own_volumes(coordinator):
     hold(coordinator, service("db", volumes=MOUNTS), service("web"), volumes=["data", "old", "dir-old-123456"])
     output = run(coordinator, "compose", "down", "db").stderr
     assert ("kept volume data and" in output, "old" in output) == (True, False)
+
+
+def test_a_mistyped_project_is_named_with_a_similar_one_and_a_repeated_down_succeeds(coordinator, compose, cluster):
+    write({"web": {"image": "x"}})
+    compose("up", "-d")
+    done = run(coordinator, "compose", "-p", "shopp", "down")
+    assert (done.exit_code, list(cluster.workloads)) == (0, [("shop", "web")])
+    assert "nothing to remove, because namespace shopp has no Compose project; did you mean shop?" in done.stderr
+    compose("down")
+    assert "the project has no services to remove" in compose("down").stderr
