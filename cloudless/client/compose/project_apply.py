@@ -54,6 +54,8 @@ from cloudless.rpc.v1.workload_pb2 import (
     ResolvedImages,
 )
 
+NOTHING_DEPLOYED = "interrupted before the deployment started, so no service was changed"
+_DEPLOYMENT_CONTINUES = "the deployment continues in the cluster; run `cloudless compose ps` to check its progress"
 _RETRIES_MAX = 3
 _VERSION_FIELDS = ("secrets[].version", "files[].version")
 
@@ -135,11 +137,11 @@ def _wait_unmonitored(client: Client, applied: AppliedProject, wait: ReleaseWait
 
 
 @contextmanager
-def report_interruption() -> Iterator[None]:
+def report_interruption(state: str = _DEPLOYMENT_CONTINUES) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        report("the deployment continues in the cluster; run `cloudless compose ps` to check its progress")
+        report(state)
         raise
 
 

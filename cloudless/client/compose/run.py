@@ -23,7 +23,13 @@ from cloudless.client.compose.migration.takeover.choice import require_decided_t
 from cloudless.client.compose.migration.takeover.hostnames import restore_hostnames
 from cloudless.client.compose.placement.bound_directories import create_bound_directories
 from cloudless.client.compose.placement.large_copies import confirm_large_copy
-from cloudless.client.compose.project_apply import Submission, apply_submission, wait_for_services
+from cloudless.client.compose.project_apply import (
+    NOTHING_DEPLOYED,
+    Submission,
+    apply_submission,
+    report_interruption,
+    wait_for_services,
+)
 from cloudless.client.compose.project_resources import Values, read_values, store_values
 from cloudless.client.compose.releases.images import select_run_images
 from cloudless.client.compose.releases.run_after_rollback import (
@@ -70,7 +76,7 @@ from cloudless.core.compose.plan.write_conflicts import (
 from cloudless.core.compose.project_identity import list_images
 from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose_labels import ONE_OFF_ANNOTATION
-from cloudless.core.volumes.database_server_identity import find_started_servers
+from cloudless.core.volumes.database_server_identity import find_started_servers, runs_script, starts_database_server
 from cloudless.errors import Conflict, NotFound, PermanentError
 from cloudless.rpc.v1.workload_pb2 import (
     ApplyResult,
@@ -209,11 +215,17 @@ def _starts_server(prepared: PreparedProject, options: RunOptions) -> bool:
     return bool(find_started_servers(args))
 
 
-def _warn_about_volumes(service: str, results: Iterable[ApplyResult]) -> None:
-    """Report the coordinator's warnings about the volumes of a one-off task.
+def _may_start_second_server(prepared: PreparedProject, options: RunOptions) -> bool:
+    """Return whether the service is a database, and the command is a shell or a script that could start its server."""
+    service = prepared.conversion.manifests[options.service]["spec"]
+    service_argv = (*service.get("command", ()), *service.get("args", ()))
+    images = (service.get("image", ""), list_images(prepared.project).get(options.service, ""))
+    is_database = any(starts_database_server(image, argv) for image in images for argv in (service_argv, ()))
+    return is_database and runs_script((*(options.entrypoint or ()), *options.command))
 
-    The warnings matter for every command, because any script could start a second database server.
-    """
+
+def _warn_about_volumes(service: str, results: Iterable[ApplyResult]) -> None:
+    """Report the coordinator's warnings about the volumes of a one-off task."""
     for result in results:
         warn_about_services({service: [warning for warning in result.warnings if warning.startswith("spec.volumes")]})
 
@@ -268,7 +280,7 @@ def _upload(
 ) -> tuple[PreparedProject, list[PushedArtifact], int | None]:
     """Return the project with its built images, the uploads, and the newest release that was reviewed."""
     store_new_values(invocation.client, prepared.cluster, values)
-    with build_project(invocation, prepared) as built:
+    with report_interruption(NOTHING_DEPLOYED), build_project(invocation, prepared) as built:
         prepared = built.prepared
         refresh_reads(invocation.client, built, partial(prefetch_rollbacks, invocation.client, prepared, service))
         confirm_built_databases(invocation, prepared, facts)
@@ -309,7 +321,7 @@ def start_one_off(
 
     with remove_on_exit(client, manifest, invocation.hooks):
         results = apply_manifests(client, prepared.conversion, {options.service: manifest}, images=ResolvedImages())
-        if warns:
+        if warns and _may_start_second_server(prepared, options):
             _warn_about_volumes(options.service, results)
         task = wait_for(poll, options.timeout_s, f"started: {name}", lambda: watch.blocked_s)
         if warning := task.observed.folder_warning:

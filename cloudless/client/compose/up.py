@@ -41,6 +41,7 @@ from cloudless.client.compose.placement.bound_directories import create_bound_di
 from cloudless.client.compose.placement.large_copies import confirm_large_copy
 from cloudless.client.compose.placement.service_nodes import predict_image_nodes
 from cloudless.client.compose.project_apply import (
+    NOTHING_DEPLOYED,
     AppliedProject,
     Submission,
     apply_submission,
@@ -139,7 +140,8 @@ def deploy_project(invocation: Invocation, prepared: PreparedProject, options: U
     """
     with reuse_reads():
         review = _review(invocation, prepared, options)
-        submission = _upload(invocation, review, options)
+        with report_interruption(NOTHING_DEPLOYED):
+            submission = _upload(invocation, review, options)
         applied = _release(invocation, review, submission, options)
         return _finish(invocation.client, submission.prepared, applied, options)
 

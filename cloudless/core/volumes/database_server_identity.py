@@ -112,6 +112,11 @@ def may_start_server(command: Sequence[str], args: Sequence[str], kinds: Collect
     return is_default or not started.isdisjoint(kinds)
 
 
+def runs_script(argv: Sequence[str]) -> bool:
+    """Return whether a command line includes a shell or a shell script, whose effect it does not show."""
+    return any(word.rpartition("/")[2] in _SHELLS or word.endswith(".sh") for word in argv)
+
+
 def find_started_servers(argv: Sequence[str]) -> frozenset[str]:
     """Return the database servers that a command line starts, directly or through a shell script."""
     executables = set(_list_executables(argv))

@@ -8,6 +8,7 @@ import pytest
 from cloudless.cli.compose import run as terminal_run
 from cloudless.client.compose.releases import uploads
 from cloudless.client.compose.service_tasks import run_volumes
+from cloudless.rpc.v1.workload_pb2 import Task
 from tests.unit.cli.commands_fixtures import run as run_cli
 from tests.unit.cli.compose.bind_mounts_fixtures import set_local_node
 from tests.unit.cli.compose.projects import hold, service, write
@@ -120,3 +121,33 @@ def test_output_that_the_log_has_altered_is_an_error(coordinator, cluster, monke
     monkeypatch.setattr(terminal_run, "follow_task", follow_task)
     result = run_cli(coordinator, "compose", "run", "db", "pg_dump")
     assert (result.exit_code, "its output is corrupt" in result.stderr) == (7, True)
+
+
+@pytest.mark.parametrize(
+    ("image", "command", "warns"),
+    [
+        ("wordpress", ["sh", "-c", "wp core version"], False),
+        ("postgres:17", ["psql", "-h", "db"], False),
+        ("postgres:17", ["bash"], True),
+        ("mariadb:11", ["/scripts/repair.sh"], True),
+    ],
+)
+def test_only_a_script_in_a_database_service_warns_about_a_second_writer(
+    compose, cluster, monkeypatch, image, command, warns
+):
+    write({"db": {"image": image, "volumes": ["data:/data"]}}, volumes={"data": None})
+    cluster.warnings = ["spec.volumes: volume data will have more than one writer"]
+    monkeypatch.setattr("cloudless.client.compose.run.wait_for", lambda *_: Task())
+    monkeypatch.setattr(terminal_run, "follow_task", lambda *_: 0)
+    assert ("more than one writer" in compose("run", "--no-interactive", "db", *command).stderr) == warns
+
+
+@pytest.mark.parametrize("command", [("up", "-d"), ("run", "web", "true")])
+def test_an_interrupted_build_reports_that_no_service_was_changed(coordinator, cluster, monkeypatch, command):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    write({"web": {"image": "x"}})
+    monkeypatch.setattr(uploads, "build_images", interrupt)
+    done = run_cli(coordinator, "compose", *command)
+    assert (done.exit_code, cluster.workloads, done.stderr.count("no service was changed")) == (130, {}, 1)
