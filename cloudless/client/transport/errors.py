@@ -111,12 +111,16 @@ def _create_error(error_class: type[CloudlessError], message: str, hint: str) ->
     return error
 
 
+_NO_RESPONSE_PHRASES = ("handshaker shutdown", "handshake timed out", "fd shutdown", "timed out before receiving")
+"""The phrases with which gRPC gives up a connection attempt that got no response."""
 _BRACKETS = {")": "(", "]": "[", "}": "{"}
 
 
 def _first_line(details: str) -> str:
     if not details:
         return "no connection"
+    if any(phrase in details.lower() for phrase in _NO_RESPONSE_PHRASES):
+        return "the connection attempt timed out"
     # gRPC puts the socket error at the end of a long message, sometimes in brackets.
     text = details.splitlines()[0].rpartition("; ")[2].rpartition(": ")[2].rstrip()
     while text.endswith(tuple(_BRACKETS)) and text.count(text[-1]) > text.count(_BRACKETS[text[-1]]):

@@ -185,6 +185,11 @@ async def test_the_asyncio_client_raises_typed_errors(coordinators: list[FakeCoo
         ),
         ("no connection [errors: {a: Connection refused}]", "Connection refused"),
         ("", "no connection"),
+        (
+            "failed to connect to all addresses; last error: UNAVAILABLE: ipv4:1.2.3.4:80: tcp handshaker shutdown",
+            "the connection attempt timed out",
+        ),
+        ("failed to connect to remote host: Timeout occurred: FD Shutdown", "the connection attempt timed out"),
     ],
 )
 def test_the_reason_for_a_lost_connection_is_reported_with_or_without_brackets(details: str, told: str) -> None:
