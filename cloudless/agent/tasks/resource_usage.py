@@ -7,6 +7,7 @@ sample may be reused from an earlier request. Concurrent callers share one measu
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
@@ -110,6 +111,8 @@ class UsageMeter:
     def _compare(self, before: UsageSample, after: UsageSample) -> pb.NodeUsage:
         between_s = after.at_s - before.at_s
         result = pb.NodeUsage(node_id=self._node_id, usage=_rate(before.machine, after.machine, between_s))
+        if cores := os.cpu_count():  # The kernel counts whole ticks, and a busy agent notes a sample's time late.
+            result.usage.cpu_millicores = min(result.usage.cpu_millicores, 1000 * cores)
         try:
             disk_space = measure_space(self._data_dir)
             result.disk_free_bytes = disk_space.free_bytes

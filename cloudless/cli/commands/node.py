@@ -124,16 +124,15 @@ def top(node_ids: tuple[str, ...], disk: bool) -> None:
     """Show the current resource usage of NODE_IDS, or of all nodes."""
     if disk:
         return _show_disk_usage(node_ids)
-    from cloudless.cli.output.top import NODE_TOP, NodeTop, show_usage
+    from cloudless.cli.output.top import NODE_TOP, NodeTop, get_total_resources, show_usage
     from cloudless.client.operations.nodes import list_nodes, read_node_usage
     from cloudless.core.model import Resources
-    from cloudless.rpc.codec import from_message
 
     options = current()
     with options.client() as client:
         nodes = list_nodes(client, read=options.read())
         response = read_node_usage(client, node_ids, read=options.read())
-    capacity = {node.id: from_message(node.info.capacity, Resources) for node in nodes}
+    capacity = {node.id: get_total_resources(node.info) for node in nodes}
     tops = [NodeTop(used, capacity.get(used.node_id, Resources())) for used in response.nodes]
     tops.sort(key=lambda top: -top.used.usage.cpu_millicores)
     show_usage(options, NODE_TOP, tops, response.silent_node_ids, "no node responded")

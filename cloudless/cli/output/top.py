@@ -13,6 +13,7 @@ from cloudless.cli.output.serialization import to_plain
 from cloudless.core.model import Resources
 from cloudless.core.text.folder_names import describe_volume_name
 from cloudless.core.text.quantities import format_cpu, format_mb, format_size
+from cloudless.rpc.v1.objects_pb2 import NodeInfo
 from cloudless.rpc.v1.usage_pb2 import DiskUsageItem, NodeUsage, ReadTaskUsageResponse, Usage
 
 _MIB = 1024 * 1024
@@ -24,6 +25,12 @@ class NodeTop(NamedTuple):
 
     used: NodeUsage
     capacity: Resources
+
+
+def get_total_resources(info: NodeInfo) -> Resources:
+    """Return the capacity of a node including its system reserve, because the usage includes the system too."""
+    memory_mb = info.capacity.memory_mb + info.memory_reserve_mb
+    return Resources(cpu_millicores=info.capacity.cpu_millicores, memory_mb=memory_mb)
 
 
 def _format_usage(used: int, total: int, formatter: Callable[[int], str]) -> str:

@@ -322,3 +322,11 @@ def test_problems_not_shown_by_the_node_phase_are_reported_once_for_all_nodes(co
 def test_shell_completion_offers_files(words):
     found = ShellComplete(cli, {}, "cloudless", "_CLOUDLESS_COMPLETE").get_completions(words.split(), "we")
     assert (found[0].type, found[0].value) == ("file", "we")
+
+
+def test_node_top_compares_the_used_memory_with_the_capacity_and_the_reserve(coordinator):
+    node = {"id": "h1", "info": {"capacity": {"memory_mb": 1536}, "memory_reserve_mb": 512}}
+    usage = {"node_id": "h1", "usage": {"memory_bytes": 1843 << 20}}
+    coordinator.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=[node]))
+    coordinator.answer(rpc_catalog.READ_NODE_USAGE, rpc_catalog.READ_NODE_USAGE.response(nodes=[usage]))
+    assert " 90%" in run("node", "top").stdout

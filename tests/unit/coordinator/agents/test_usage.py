@@ -97,3 +97,15 @@ async def test_askers_share_an_answer_and_a_silent_agent_holds_nobody_up() -> No
     desk.handle_response("silent", pb.NodeUsage())
     assert len(await again) == 1
     assert sent.count("silent") == 4, "it is asked anew"
+
+
+async def test_a_node_never_uses_more_cpu_than_it_has(monkeypatch: pytest.MonkeyPatch) -> None:
+    samples = iter([Usage(0, 0), Usage(1000, 0)])
+    monkeypatch.setattr("cloudless.agent.tasks.resource_usage.read_machine_usage", lambda: next(samples))
+    monkeypatch.setattr("os.cpu_count", lambda: 2)
+
+    async def measure() -> dict[str, Usage]:
+        return {}
+
+    meter = UsageMeter("n1", Path("/"), measure, CLOCK)
+    assert (await meter.measure()).usage.cpu_millicores == 2000
