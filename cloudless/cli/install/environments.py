@@ -44,6 +44,7 @@ def activate(environment: Path) -> None:
     _link(root / PROGRAM_LINK, environment / PROGRAM_LINK)
     for name in ("pip", "pip3"):
         _link(root / "bin" / name, environment / "bin" / "pip")
+    (root / "bin" / "cloudlessctl").unlink(missing_ok=True)  # Release 0.14 installed this alias.
     remove_unused(environment)
     _link(root / "build", environment / "build")
     if (root / STAGED).resolve() == environment.resolve():

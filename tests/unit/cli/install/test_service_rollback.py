@@ -55,6 +55,15 @@ def host(request, tmp_path, monkeypatch, installer, agent, systemd):  # noqa: F8
     return host
 
 
+def test_activation_removes_the_alias_of_an_earlier_release(tmp_path):
+    environment = tmp_path / "environments/env.new"
+    environment.mkdir(parents=True)
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/cloudlessctl").symlink_to(tmp_path / "environments/env.old/bin/cloudlessctl")
+    environments.activate(environment)
+    assert sorted(path.name for path in (tmp_path / "bin").iterdir()) == ["cloudless", "pip", "pip3"]
+
+
 def run(*arguments):
     return CliRunner().invoke(service_switch.main, arguments, catch_exceptions=False)
 
