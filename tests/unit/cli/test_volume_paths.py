@@ -213,3 +213,11 @@ def test_the_removal_of_a_node_warns_about_the_only_copy_of_a_folder(coordinator
     names[""] = [DB]
     answer(coordinator, rpc.REMOVE_NODE)
     assert f"{DB} (./db). Tasks that use them will wait" in run("node remove h1 -y").stderr
+
+
+def test_a_script_lists_the_snapshots_of_a_volume_by_its_compose_name(coordinator, run, project):
+    answer(coordinator, rpc.LIST_UNDO_SNAPSHOTS)
+    run("volume snapshots db")
+    assert [(request.namespace, request.name) for request in sent(coordinator, rpc.LIST_UNDO_SNAPSHOTS)] == [
+        ("wiki", DB)
+    ]

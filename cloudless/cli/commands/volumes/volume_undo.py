@@ -9,7 +9,7 @@ import click
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import VOLUME
-from cloudless.cli.options.volume_names import resolve_if_attended
+from cloudless.cli.options.volume_names import resolve_if_attended, resolve_volume
 from cloudless.cli.options.waiting import wait_options
 from cloudless.cli.options.write_options import if_revision_option, request_id_option
 
@@ -29,7 +29,7 @@ def snapshots(name: str) -> None:
 
     options = current()
     with options.client() as client:
-        listed = list_undo_snapshots(client, *resolve_if_attended(name), read=options.read())
+        listed = list_undo_snapshots(client, *resolve_volume(name), read=options.read())
     show_list(
         options,
         UNDO_SNAPSHOTS,
