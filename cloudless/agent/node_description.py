@@ -31,6 +31,7 @@ from cloudless.core.tasks.node_features import (
     FEATURE_DESCRIPTIONS,
     FILES,
     GPUS,
+    LIMIT_CONTAINER_MEMORY,
     MOVE_VOLUMES,
     NEWEST_FIELDS,
     RETAIN_VOLUMES,
@@ -84,6 +85,8 @@ class NodeDescription:
         if self.shutdown is not None:
             faults[START] = self.shutdown.message
         containers = self.docker.offered
+        if containers and not self.docker.engine_info.limits_memory:
+            faults[LIMIT_CONTAINER_MEMORY] = "Docker has no memory cgroup controller"
         gpus = max(self.start.capacity.gpus, len(self.devices.gpus) if self.counts_gpus else 0)
         features = self._find_gpu_problems(gpus) | self.describe_pool()
         faults |= features

@@ -22,12 +22,14 @@ class EngineInfo:
     """The properties of a Docker installation. They change only when the engine restarts.
 
     - `data_dirs` lists the directories in which the engine stores images and containers.
+    - `limits_memory` is false if the kernel has no memory controller for the engine.
     - `nvidia` means that the engine can give NVIDIA GPUs to containers.
     - `selinux` means that SELinux confines the engine's containers.
     - `snap` means that the engine is installed as a snap package.
     """
 
     data_dirs: tuple[Path, ...] = ()
+    limits_memory: bool = True
     nvidia: bool = False
     selinux: bool = False
     snap: bool = False
@@ -41,6 +43,7 @@ def read_engine_info(info: Mapping[str, Any]) -> EngineInfo:
     )
     return EngineInfo(
         data_dirs=_list_data_dirs(info),
+        limits_memory=info.get("MemoryLimit") is not False,
         nvidia=_supports_nvidia(info),
         selinux="name=selinux" in (info.get("SecurityOptions") or ()),
         snap=is_snap,

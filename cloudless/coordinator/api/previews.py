@@ -61,6 +61,8 @@ class PreviewHandlers:
         def decide(view: View) -> WriteDecision:
             now_ms, (kind, _, name) = self._access.clock.wall_ms(), actor.partition("/")
             preview = preparation.renew_preview(view, project, request.name, actor, now_ms, with_data=request.with_data)
+            if not request.dry_run:
+                preparation.require_memory_limits(view)
             identity = view.identities.get((kind, name))
             renewal = preparation.plan_renewal(view, preview, identity.record.previews_max if identity else 0)
             order = CloneOrder(

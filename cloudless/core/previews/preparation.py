@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.model import PreviewRecord, PreviewSettings
+from cloudless.core.model import ExecutorKind, PreviewRecord, PreviewSettings
 from cloudless.core.model.preview import LOGIN_SECRET, SEPARATOR, build_preview_namespace
 from cloudless.core.name_patterns import NAME_PATTERN, PLAIN_NAME
 from cloudless.core.plan import Change, PutRecord
@@ -18,6 +18,7 @@ from cloudless.core.state.preview_catalog import (
     list_directories,
     list_previews,
 )
+from cloudless.core.tasks.node_features import LIMIT_CONTAINER_MEMORY
 from cloudless.core.text.field_reader import quote
 from cloudless.core.volumes.restore_state import find_restore
 from cloudless.core.volumes.volume_lookup import find_volume
@@ -115,3 +116,18 @@ def needs_random_login(view: View, preview: PreviewRecord) -> bool:
     """If the project has no login, the routes of the preview get one that nobody knows, and so admit no visitor."""
     has_login = any(find_secret(view, namespace, LOGIN_SECRET) for namespace in (preview.project, preview.namespace))
     return not has_login and not get_settings(view, preview.project).allow_from
+
+
+def require_memory_limits(view: View) -> None:
+    """Raise Conflict if every node that runs containers would reject the memory limit of a preview's tasks."""
+    infos = [
+        node.info
+        for node in view.nodes.values()
+        if node.info is not None and ExecutorKind.DOCKER.value in node.info.executors
+    ]
+    if infos and all(LIMIT_CONTAINER_MEMORY in info.unable for info in infos):
+        raise Conflict(
+            "cannot deploy a preview, because it needs memory limits, which Docker cannot enforce on any node",
+            hint="enable the memory cgroup controller (on a Raspberry Pi, add `cgroup_enable=memory` to cmdline.txt) "
+            "and reboot the server",
+        )

@@ -18,6 +18,8 @@ from cloudless.core.tasks.node_feature_warnings import LIMIT_MEMORY as LIMIT_MEM
 
 LABEL_LENGTH_MAX = 253
 LIMIT_PIDS = "limit-pids"
+LIMIT_CONTAINER_MEMORY = "limit-container-memory"
+"""Agents report only the lack of this feature."""
 RUN_AS_USER = "run-as-user"
 MOUNTS = "mounts"
 SECRETS, FILES = "secrets", "files"

@@ -8,7 +8,7 @@ from cloudless.adapters.docker.engine_info import read_engine_info
 from cloudless.agent.node_description import NodeDescription
 from cloudless.core.model import NodeInfo, Resources
 from cloudless.core.tasks.gpus import Gpu, GpuVendor
-from cloudless.core.tasks.node_features import CONTAINER_GPUS, GPUS
+from cloudless.core.tasks.node_features import CONTAINER_GPUS, GPUS, LIMIT_CONTAINER_MEMORY
 
 NVIDIA, AMD = Gpu("GPU-a", GpuVendor.NVIDIA), Gpu("GPU-b", GpuVendor.AMD, ("/dev/null",))
 CLOSED = Gpu("GPU-c", GpuVendor.AMD, ("/dev/null", "/dev/not-for-us"))
@@ -19,9 +19,10 @@ def empty_path(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
 
 
-def describe(*gpus, counted=0, runtimes=("runc",), **more):
+def describe(*gpus, counted=0, runtimes=("runc",), limits_memory=True, **more):
     fine = SimpleNamespace(fault="", volumes=(), features=(), paths=(), gpus=gpus)
-    docker = SimpleNamespace(offered=True, engine_info=read_engine_info({"Runtimes": runtimes}), volume_drivers=())
+    engine_info = read_engine_info({"Runtimes": runtimes, "MemoryLimit": limits_memory})
+    docker = SimpleNamespace(offered=True, engine_info=engine_info, volume_drivers=())
     start = NodeInfo(id="n1", capacity=Resources(gpus=counted))
     trash = SimpleNamespace(fault="", describe=tuple)
     return NodeDescription(start, fine, docker, fine, fine, trash, fine, fine, **more).read()
@@ -53,3 +54,7 @@ def test_nvidias_hook_is_enough_to_give_gpus_to_containers(tmp_path):
     assert "install the NVIDIA Container Toolkit" in describe(NVIDIA, counted=1).unable[CONTAINER_GPUS]
     (tmp_path / "nvidia-container-runtime-hook").touch(0o755)
     assert CONTAINER_GPUS in describe(NVIDIA, counted=1).capabilities
+
+
+def test_a_node_reports_that_docker_cannot_limit_memory():
+    assert set(describe(limits_memory=False).unable) == {LIMIT_CONTAINER_MEMORY}

@@ -23,12 +23,14 @@ from cloudless.core.identity.authorization import Allowed, Caller, RequestFacts,
 from cloudless.core.model import BackupPolicy, IdentityRecord, IssuedCertificate, Resources, Role
 from cloudless.core.monitoring.what_if.loss import Loss
 from cloudless.core.monitoring.what_if.prediction import predict_loss
+from cloudless.core.previews.preparation import require_memory_limits
 from cloudless.core.state.preview_catalog import find_preview, is_former_preview_host
+from cloudless.core.tasks.node_features import LIMIT_CONTAINER_MEMORY
 from cloudless.core.volumes.volume_lookup import find_volume
 from cloudless.errors import AlreadyExists, Conflict, Denied, InvalidSpec
 from cloudless.rpc.v1 import cluster_pb2, workload_pb2
 from cloudless.rpc.v1 import preview_pb2 as pb
-from tests.harness.builders import NODE_CAPACITY
+from tests.harness.builders import NODE_CAPACITY, TestCluster
 from tests.harness.virtual_time import eventually, virtually
 from tests.unit.coordinator.api.privileges_fixtures import be
 from tests.unit.coordinator.leading import CLOCK
@@ -317,3 +319,13 @@ async def test_a_deployment_warns_if_the_added_login_would_use_plain_http(tls, c
         await api.prepare()
         await api.apply(ingress=[{"host": HOST, "tls": tls}])
         assert str(api.response).count("passwords are sent unencrypted over plain HTTP") == count
+
+
+def test_a_preview_is_rejected_only_if_no_node_can_limit_the_memory_of_containers():
+    cluster = TestCluster()
+    cluster.add_node("pi", unable={LIMIT_CONTAINER_MEMORY: "no controller"})
+    cluster.add_node("without-docker", executors=("process",))
+    with pytest.raises(Conflict, match="it needs memory limits"):
+        require_memory_limits(cluster.machine)
+    cluster.add_node("server")
+    require_memory_limits(cluster.machine)
