@@ -188,6 +188,8 @@ def record_state(
 
 
 def record_stored_artifact(status: StateBackupStatus, now_ms: int, key: str) -> StateBackupStatus:
+    if key in _get_failed(status):  # The retry works, and it records a new error if another artifact still fails.
+        status = replace(status, artifact_error="", failed_artifacts=())
     return _set_missing(status, now_ms, (other for other in status.missing_artifacts if other != key))
 
 
