@@ -1,7 +1,7 @@
 """`scripts/bench`: measure cloudless and its baselines in one run on this machine.
 
 Sections are modules of `tests.bench.sections` with `measure(bench) -> list[Figure]`. The result is JSON; with
-`--write-docs` it becomes docs/results/bench.json and what `tests.bench.docs` makes of that.
+`--write-docs` it becomes tests/results/bench.json and what `tests.bench.docs` makes of that.
 """
 
 from __future__ import annotations
@@ -56,8 +56,8 @@ STEPS = {
     "peers": ("one", "many", "list", "failover"),
 }
 """The steps that can be measured and stored separately."""
-PAGE = ROOT / "docs/reference/performance.md"
-REPORT = ROOT / "docs/results/benchmarks.md"
+PAGE = ROOT / "tests/results/performance.md"
+REPORT = ROOT / "tests/results/benchmarks.md"
 
 
 def main() -> int:

@@ -15,14 +15,14 @@ from tests.bench.results import Result, section_name
 from tests.bench.summary import SUMMARY
 from tests.bench.table import number
 
-RESULT = ROOT / "docs/results/bench.json"
+RESULT = ROOT / "tests/results/bench.json"
 WIDTH = 120
 _INTRODUCTION = """\
 # Performance
 
 This page shows how fast cloudless is and how much memory it uses in a small cluster. For the downtime that visitors see
 during releases and failures, see the [site scorecard](faults.md#site-scorecard). The cost of
-[held requests](../results/README.md#held-requests) is measured separately.
+[held requests](README.md#held-requests) is measured separately.
 
 All hosts of a benchmark share one [test machine](#test-environment) and compete for its CPUs, so comparisons are more
 meaningful than absolute times. The network has no latency unless stated. Repeated measurements show the median.
@@ -31,8 +31,8 @@ _REPORT_INTRODUCTION = """\
 # Benchmark report
 
 This generated report adds the project's goals, CPU costs and a large cluster to the
-[performance page](../reference/performance.md), and comes from the same
-[test environment](../reference/performance.md#test-environment). Repeated measurements show the median.
+[performance page](performance.md), and comes from the same
+[test environment](performance.md#test-environment). Repeated measurements show the median.
 """
 _ENVIRONMENT = """\
 ## Test environment
@@ -40,10 +40,10 @@ _ENVIRONMENT = """\
 The figures in this manual come from several virtual machines, each with 2 CPUs, 24 GB of memory and Debian 12. Their
 AMD EPYC and Intel Xeon processors differ in speed. A result and its baseline always come from the same machine, but
 times from different benchmarks are not comparable. Each figure is from the latest run of its benchmark, which can
-predate this release. The [stored results](../results/README.md) record the processor, versions and date of each run.
+predate this release. The [stored results](README.md) record the processor, versions and date of each run.
 
-The [benchmark report](../results/benchmarks.md) adds results for a large cluster. To repeat the measurements, check the
-[requirements](../results/README.md#run-the-benchmarks) and run this command in a clone of the repository:
+The [benchmark report](benchmarks.md) adds results for a large cluster. To repeat the measurements, check the
+[requirements](README.md#run-the-benchmarks) and run this command in a clone of the repository:
 
 ```sh
 scripts/bench {sections}
@@ -55,14 +55,14 @@ _UNIT_FORMATS = {"": "{}", "1/s": "{} per second", "ratio": "{}", "% of a proces
 
 
 def page_of(result: Result) -> str:
-    """Return docs/reference/performance.md."""
+    """Return tests/results/performance.md."""
     sections = (line for layout in SUMMARY for line in _section(layout, result))
     names = sorted({name for layout in SUMMARY for name in layout.sections})
     return "\n".join([_INTRODUCTION, *sections, _ENVIRONMENT.format(sections=" ".join(names))])
 
 
 def report_of(result: Result) -> str:
-    """Return docs/results/benchmarks.md."""
+    """Return tests/results/benchmarks.md."""
     placed = {name for layout in LAYOUTS for name in layout.sections}
     unplaced = sorted({section_name(key) for key in result["sections"]} - placed)
     layouts = (*LAYOUTS, *(Layout((name,), name) for name in unplaced))
@@ -110,7 +110,7 @@ def _format_result(layout: Layout, figure: dict[str, Any]) -> str:
     for summary in SUMMARY:
         shown = {name for table in summary.tables for name in table.names()}
         if layout.sections[0] in summary.sections and figure["name"] in shown:
-            return f"[{summary.title}](../reference/performance.md#{summary.title.lower().replace(' ', '-')})"
+            return f"[{summary.title}](performance.md#{summary.title.lower().replace(' ', '-')})"
     return format_quantity(figure["median"], figure["unit"])
 
 

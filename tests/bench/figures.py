@@ -6,7 +6,7 @@ A ratio is calculated within each round from two measurements taken seconds apar
 measurements equally. The figure is the median of these ratios. Short bursts of load can still distort a ratio, which
 shows up as a wide range.
 
-The stored result, docs/results/bench.json, has these fields:
+The stored result, tests/results/bench.json, has these fields:
 
 - `schema`: the format version, which is incremented when a field changes its meaning.
 - `date`, `machine`, `versions`: these fields describe the most recent run. Each section also has its own.

@@ -13,7 +13,7 @@ from tests.bench.docs import WIDTH, format_quantity
 from tests.bench.results import Result, section_name
 
 README = ROOT / "README.md"
-SCORES = ROOT / "docs/results/site.json"
+SCORES = ROOT / "tests/results/site.json"
 _START = "<!-- `scripts/bench --write-docs` generates this list. -->\n"
 _END = "<!-- End of the generated list. -->\n"
 _INCIDENTS = {

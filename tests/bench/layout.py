@@ -1,6 +1,6 @@
-"""The headings, explanations and tables of docs/results/benchmarks.md.
+"""The headings, explanations and tables of tests/results/benchmarks.md.
 
-Tables refer to figures by their names in docs/results/bench.json. A figure that is not listed in any table appears on
+Tables refer to figures by their names in tests/results/bench.json. A figure that is not listed in any table appears on
 the page only if it has a goal. Each module in `tests.bench.sections` documents how it takes its measurements.
 """
 
@@ -62,7 +62,7 @@ class Layout:
 LAYOUTS = (
     Layout(("starts",), "CPU cost of starting 100 containers",
         "The cluster has three coordinators and three nodes. The start is CPU-bound, and the performance page has its "
-        "[duration](../reference/performance.md#comparison-with-docker-swarm).", (
+        "[duration](performance.md#comparison-with-docker-swarm).", (
         Table(("Processes", "CPU time"), (
             ("Docker", "docker"),
             ("The agents and their DNS servers", "agents"),

@@ -1,4 +1,4 @@
-"""The sections of docs/reference/performance.md: the figures that a team with up to 20 machines notices."""
+"""The sections of tests/results/performance.md: the figures that a team with up to 20 machines notices."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ SUMMARY = (
         "Compose on its server. All engines are Docker 28 with the containerd image store. A prober next to the server "
         "requests the service every 20 ms. Downtime is the gap between its old and new responses, and includes the "
         "time for which the proxy holds requests. The measurements start after the first backups.\n\n"
-        "Three ratios miss [their goals](../results/benchmarks.md#missed-goals), and have these profiles with one "
+        "Three ratios miss [their goals](benchmarks.md#missed-goals), and have these profiles with one "
         "service. An `up` without a change spends 36% of its time on importing modules, 26% on Docker's cached build, "
         "25% on waiting for the server, and 13% on its checks.\n\n"
         "A changed line spends 22% of its time on the client's start and checks, 21% on the build, 14% on the export "

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One row of docs/reference/faults.md.
+    """One row of tests/results/faults.md.
 
     `group` is the heading above the row. `what` describes the fault and has no final period, because the HTML report
     appends a colon. `promise` is the guaranteed behavior. `waiting_for` is empty if the fault is tested.

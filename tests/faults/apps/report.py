@@ -14,7 +14,7 @@ from tests.faults.apps.rows import ROWS, Row
 from tests.faults.hosts.directory_lock import lock_directory
 from tests.faults.scorecard.report import read_scores
 
-RESULTS = "docs/results/apps.json"
+RESULTS = "tests/results/apps.json"
 PASSED = "ok"
 Outcomes = dict[str, dict[str, str]]
 """For each application and each step that it reached, `PASSED` or the error."""
@@ -50,7 +50,7 @@ replicated record must be available while it is off. A single host boots again, 
 | `random` | For 30 minutes, one host after another loses its power, network, disk or Docker, during releases and \
 backups. Everything must then work without a command. A flushed record may be lost only in a reported failover. \
 A Celery job that a fault interrupts need not run again. |
-| `mistakes` | Nine [risky commands](safeguards.md#risks) run without flags or a terminal. None may change anything. |
+| `mistakes` | Nine [risky commands](../../docs/reference/safeguards.md#risks) run without flags or a terminal. None may change anything. |
 | `errors` | A release answers with 500. It must fail, and no visitor's request may fail. |
 | `advice` | With the printed options, an older commit is deployed, and a new password repairs a site that is down. |
 
@@ -59,7 +59,7 @@ Its image for version 16 differs only in `PG_MAJOR`.
 
 A file that an application has not flushed can be empty after the power cut. Synapse never completes the download of
 such an upload, so the client skips that record. On one host, the cut can damage the append-only file of Redis in
-`django`, and the step then applies the [repair](../guides/recovery.md#redis-does-not-start-after-a-power-cut).
+`django`, and the step then applies the [repair](../../docs/guides/recovery.md#redis-does-not-start-after-a-power-cut).
 
 The row `upgrade` deploys RabbitMQ without `hostname` on the latest release. The upgrade and the next `up` must not
 restart it, and its queue must then survive `protect` and `power-cut`. `lost-key` also starts on that release.

@@ -1,4 +1,4 @@
-"""Generate docs/reference/faults.md from the fault catalog, the tests and their stored results.
+"""Generate tests/results/faults.md from the fault catalog, the tests and their stored results.
 
 The page has one row per fault. The stored results list the tests for each row and all of their measurements.
 The invariants that are checked after every fault are defined in `rig.oracles`.
@@ -16,8 +16,8 @@ from tests.faults.rig.collection import Proof
 from tests.faults.rig.results import Result, read_results
 from tests.faults.scorecard import report
 
-PAGE = "docs/reference/faults.md"
-RESULTS = "docs/results/faults.json"
+PAGE = "tests/results/faults.md"
+RESULTS = "tests/results/faults.json"
 
 _HEAD = """\
 # Fault tolerance
@@ -33,7 +33,7 @@ Each test injects a fault into a real cluster while clients read and write. It p
 time, no acknowledged write to the cluster state is lost, all coordinators agree, and unrelated tasks keep running.
 
 "Longest write pause" is the longest time in which the cluster acknowledged no write. An empty cell means that it
-was not measured. [faults.json](../results/faults.json) has all dates and measurements.
+was not measured. [faults.json](faults.json) has all dates and measurements.
 
 To reproduce a fault in a clone of the repository, pass its number or a part of its test's name:
 

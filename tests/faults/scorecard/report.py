@@ -27,7 +27,7 @@ from tests.faults.scorecard.slow_routes import report as slow_routes_report
 from tests.faults.scorecard.slow_routes.goals import SlowdownScore
 from tests.faults.scorecard.visitor import LATE_QUERY_S, PATIENT_TIMEOUT_S, READ_PAUSE_S, TIMEOUT_S, WRITE_PAUSE_S
 
-RESULTS = "docs/results/site.json"
+RESULTS = "tests/results/site.json"
 DESCRIPTIONS = {row.name: row.description for row in ROWS} | alerting_report.DESCRIPTIONS
 DESCRIPTIONS |= {name: row.description for name, row in DATABASE_ROWS.items()} | slow_routes_report.DESCRIPTIONS
 AnyScore = Score | AlertScore | SlowdownScore

@@ -16,7 +16,7 @@ from tests.architecture.tree import ROOT
 from tests.manual.pages import DOCS, MANUAL_PAGES, PRINTED_BY_RELEASES
 from tests.unit.cli.typed_commands import check_complete, check_options, commands_in_blocks, commands_in_prose
 
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted(DOCS.rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), *MANUAL_PAGES, ROOT / "tests/README.md", *sorted(ROOT.glob("tests/results/*.md"))]
 LISTED_PAGES = [page for page in MANUAL_PAGES if page.parent.name != "runbooks" or page.name == "README.md"]
 """The runbooks have their own index."""
 

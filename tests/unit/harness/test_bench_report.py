@@ -21,7 +21,7 @@ from tests.bench.summary import SUMMARY
 from tests.bench.table import bar_text, number
 from tests.faults.scorecard.row import Score
 
-STORED = ROOT / "docs/results/bench.json"
+STORED = ROOT / "tests/results/bench.json"
 
 
 def build_result(*figures: Figure, key: str = "growth", version: str = "0.1.0", date: str = "2026-01-02T03:04Z") -> Any:
@@ -199,9 +199,9 @@ def test_the_description_of_the_test_machines_fits_all_stored_results() -> None:
 
 def test_the_page_in_the_repository_is_what_the_stored_result_gives() -> None:
     stored = json.loads(STORED.read_text(encoding="utf-8"))
-    page = (ROOT / "docs/reference/performance.md").read_text(encoding="utf-8")
+    page = (ROOT / "tests/results/performance.md").read_text(encoding="utf-8")
     assert page == page_of(stored), "regenerate the page with scripts/bench --redraw"
-    report = (ROOT / "docs/results/benchmarks.md").read_text(encoding="utf-8")
+    report = (ROOT / "tests/results/benchmarks.md").read_text(encoding="utf-8")
     assert report == report_of(stored), "regenerate the report with scripts/bench --redraw"
 
 
