@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fnmatch
 import json
+import math
 import re
 import textwrap
 from collections.abc import Iterator
@@ -17,16 +19,33 @@ SCORES = ROOT / "tests/results/site.json"
 _START = "<!-- `scripts/bench --write-docs` generates this list. -->\n"
 _END = "<!-- End of the generated list. -->\n"
 _INCIDENTS = {
-    "slow-start": ("A release of a service without volumes", 3),
-    "release-1": ("A release of a service with a volume", 1),
-    "crash": ("A bad release of a service without volumes is rolled back", 3),
-    "failed-release-1": ("A bad release of a service with a volume is rolled back", 1),
-    "reboot-all": ("All servers reboot in turn", 3),
-    "upgrade": ("cloudless is upgraded", 3),
-    "pg-power-cuts": ("PostgreSQL's server loses power", 3),
-    "pg-server-lost": ("PostgreSQL's only server is lost", 1),
+    "A good or bad release of a service without volumes": (
+        "slow-start*",
+        "crash*",
+        "late-crash",
+        "unhealthy",
+        "server-error",
+        "wrong-*",
+        "missing-image",
+        "same-tag",
+    ),
+    "A good or bad release of a service with a volume": ("release-?", "failed-release-?", "db-variable-?", "uploads*"),
+    "cloudless is upgraded": ("upgrade*",),
+    "Servers reboot": ("reboot*", "dns-reboot-all"),
+    "The database's server loses power": ("power-cut", "dns-power-cut"),
+    "A server's disk, Docker, agent or tunnel fails": (
+        "disk-*",
+        "docker-*",
+        "agent-down",
+        "system-hang",
+        "tunnel-blocked",
+    ),
 }
-"""The scorecard's rows for the default settings, with their descriptions and numbers of servers."""
+"""The README's incidents, with patterns for the scorecard's rows that each one summarizes."""
+_POSTGRESQL_LOSSES = {
+    "pg-power-cuts": "With its streamed log, PostgreSQL lost at most {} s of commits in a failover.",
+    "pg-server-lost": "After the loss of its only server, its backups lacked the last {} s.",
+}
 _HEADLINES = (
     (
         "deploy",
@@ -52,41 +71,57 @@ def write_readme(result: Result) -> None:
 def update_readme(readme: str, result: Result, scores: dict[str, Any]) -> str:
     """Replace the block between the README's markers. Anything that was not measured is omitted."""
     table = "\n".join(_format_scores(scores))
-    text = textwrap.fill(" ".join(_format_headlines(result)), WIDTH, break_on_hyphens=False)
+    sentences = [*_format_postgresql_losses(scores), *_format_headlines(result)]
+    text = textwrap.fill(" ".join(sentences), WIDTH, break_on_hyphens=False)
     before, _, rest = readme.partition(_START)
     return f"{before}{_START}\n{table}\n\n{text}\n\n{rest[rest.index(_END) :]}"
 
 
 def _format_scores(scores: dict[str, Any]) -> Iterator[str]:
-    yield "| Incident | Servers | What visitors see | Acknowledged writes lost |"
-    yield "|---|--:|---|--:|"
-    for name, (incident, server_count) in _INCIDENTS.items():
-        if name not in scores:
-            continue
-        score = scores[name]["score"]
-        warning = " (**goal missed**)" if score["missed_goals"] else ""
-        yield f"| {incident}{warning} | {server_count} | {_format_outage(name, score)} | {_format_loss(name, score)} |"
+    yield "| Incident | Scenarios | Typical | Worst | Most acknowledged writes lost |"
+    yield "|---|--:|---|---|--:|"
+    for incident, patterns in _INCIDENTS.items():
+        names = {name for pattern in patterns for name in fnmatch.filter(scores, pattern)}
+        if names:
+            yield _format_incident(incident, [scores[name]["score"] for name in sorted(names)])
 
 
-def _format_outage(name: str, score: dict[str, Any]) -> str:
-    if name == "pg-server-lost":
-        return "An outage until you restore the backups"
-    # `pg-power-cuts` stores the range of its outages only in its note.
-    if outages := re.search(r"returned after [\d.]+ to ([\d.]+) s", " ".join(score["notes"])):
-        return f"An outage of up to {outages[1]} s"
+def _format_incident(incident: str, scores: list[dict[str, Any]]) -> str:
+    """Format one row. The typical result is the median, or the worse one of the two in the middle."""
+    ranked = sorted(scores, key=_measure_outage)
+    typical = _format_outage(ranked[len(ranked) // 2])
+    worst = _format_outage(ranked[-1])
+    warning = " (**goal missed**)" if any(score["missed_goals"] for score in scores) else ""
+    return f"| {incident}{warning} | {len(scores)} | {typical} | {worst} | {_format_loss(scores)} |"
+
+
+def _measure_outage(score: dict[str, Any]) -> tuple[float, float]:
+    """Return the seconds with errors and the longest wait. A scenario without a result counts as the worst."""
     if score["failed_s"] is None:
+        return math.inf, math.inf
+    return score["failed_s"], score.get("longest_wait_s") or score["longest_gap_s"] or 0
+
+
+def _format_outage(score: dict[str, Any]) -> str:
+    failed_s, wait_s = _measure_outage(score)
+    if failed_s == math.inf:
         return "unknown"
     if score["failed_requests"]:
-        return f"Errors for {score['failed_s']} s"
-    wait_s = score.get("longest_wait_s") or 0
-    return f"No errors, but a wait of up to {wait_s} s" if wait_s >= _NOTICEABLE_WAIT_S else "No errors"
+        return f"Errors for {failed_s} s"
+    return f"No errors, a wait of {wait_s} s" if wait_s >= _NOTICEABLE_WAIT_S else "No errors"
 
 
-def _format_loss(name: str, score: dict[str, Any]) -> str:
-    """Format the number of lost writes, or the time span that a completed PostgreSQL row records instead."""
-    if score["lost_writes"] is not None:
-        return f"{score['lost_writes']} of {score['acknowledged_writes']}"
-    return f"The last {score['lost_s']} s" if name.startswith("pg-") and score["notes"] else "unknown"
+def _format_loss(scores: list[dict[str, Any]]) -> str:
+    if any(score["lost_writes"] is None for score in scores):
+        return "unknown"
+    worst = max(scores, key=lambda score: score["lost_writes"])
+    return f"{worst['lost_writes']} of {worst['acknowledged_writes']}" if worst["lost_writes"] else "0"
+
+
+def _format_postgresql_losses(scores: dict[str, Any]) -> Iterator[str]:
+    for name, template in _POSTGRESQL_LOSSES.items():
+        if name in scores and scores[name]["score"]["notes"]:  # Only a completed row has notes.
+            yield template.format(scores[name]["score"]["lost_s"])
 
 
 def _format_headlines(result: Result) -> Iterator[str]:

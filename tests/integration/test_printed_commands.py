@@ -3,7 +3,7 @@
 Each command must get a response without additional options. The commands are split into three groups, and each group
 runs with a different coordinator down. Names that the pages use, such as `web`, `TASK_ID` and `HOST`, either exist in
 the cluster or are replaced by `resolve_placeholder`. `NOT_RUN` lists the commands that `tests/unit/docs` only parses,
-with the reason. The tutorial has its own test in `test_tutorial.py`.
+with the reason. The failover demonstration has its own test in `test_failover_demo.py`.
 """
 
 from __future__ import annotations
@@ -62,11 +62,11 @@ NOT_RUN = {
 ACCEPTED_EXIT_CODES = (0, 1, 5)
 """Success, a failed check, or a conflict with the current state, such as promoting a rollout that is not waiting."""
 DESTRUCTIVE = r"drain|delete|undo|transfer-leader|taint"
-TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
+DEMO = ROOT / "docs" / "start" / "failover-demo.md"
 
 
 def find_commands() -> set[str]:
-    pages = [ROOT / "README.md", *(page for page in (ROOT / "docs").rglob("*.md") if page != TUTORIAL)]
+    pages = [ROOT / "README.md", *(page for page in (ROOT / "docs").rglob("*.md") if page != DEMO)]
     return {command for page in pages for command in commands_in_blocks(page.read_text("utf-8"))}
 
 

@@ -1,4 +1,4 @@
-"""The Compose file of the quick start, with an application whose home page reads from the database."""
+"""The Compose file of the tutorial, with an application whose home page reads from the database."""
 
 from __future__ import annotations
 
@@ -19,8 +19,11 @@ class QuickStartProject(Project):
         registry = self._testbed.images.registry
         shutil.copytree(Path(__file__).with_name("quick_start_app"), self.directory)
         shutil.copy(find_busybox(), self.directory / "busybox")
-        page = (ROOT / "docs/start/from-compose.md").read_text()
+        page = (ROOT / "docs/start/tutorial.md").read_text()
         (self.directory / "compose.yaml").write_text(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
+        # Without its volume, the old web container keeps serving during a bad release, which the rows check.
+        replace_text(self.directory / "compose.yaml", '    volumes: ["uploads:/app/uploads"]\n', "")
+        replace_text(self.directory / "compose.yaml", "  uploads:\n", "")
         replace_text(self.directory / "compose.yaml", "shop.example.com", self.domain)
         replace_text(self.directory / "compose.yaml", "postgres:17", f"{registry}/shop/postgres:15")
         replace_text(self.directory / "Dockerfile", "postgres:15", f"{registry}/postgres:15")

@@ -214,22 +214,24 @@ def test_the_readme_matches_the_stored_results() -> None:
 
 def test_the_readme_shows_only_the_headlines_that_were_measured() -> None:
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    note = "The site returned after 20.1 to 31.5 s (median 28.0 s)."
     scores = {
         "release-1": Score(failed_s=0, longest_wait_s=8.5, lost_writes=0, acknowledged_writes=9),
-        "crash": Score(failed_requests=3, failed_s=7, lost_writes=1, acknowledged_writes=9),
-        "pg-power-cuts": Score(lost_s=2.5, missed_goals=["A failover lost too many commits."], notes=[note]),
+        "release-3": Score(failed_s=0, longest_wait_s=2.5, lost_writes=0, acknowledged_writes=9),
+        "uploads": Score(failed_requests=3, failed_s=7, lost_writes=1, acknowledged_writes=8),
+        "pg-power-cuts": Score(lost_s=2.5, notes=["The site returned."]),
+        "pg-server-lost": Score(missed_goals=["The setup failed."]),
         "upgrade": Score(missed_goals=["The setup failed."]),
     }
     stored = {name: {"score": asdict(score)} for name, score in scores.items()}
     text = update_readme(readme, build_result(*build_deploy_figures(), key="deploy"), stored)
-    assert "with a volume | 1 | No errors, but a wait of up to 8.5 s | 0 of 9 |" in text
-    assert "| Errors for 7 s | 1 of 9 |" in text
-    assert "(**goal missed**) | 3 | An outage of up to 31.5 s | The last 2.5 s |" in text
-    assert "(**goal missed**) | 3 | unknown | unknown |" in text
-    assert "built and running in 6 s, compared with 2 s for Docker Compose" in text
-    assert "| All servers reboot" not in text
-    assert "An idle agent uses" not in text
+    assert "with a volume | 3 | No errors, a wait of 8.5 s | Errors for 7 s | 1 of 8 |" in text
+    assert "upgraded (**goal missed**) | 1 | unknown | unknown | unknown |" in text
+    sentences = " ".join(text.split())
+    assert "lost at most 2.5 s of commits" in sentences
+    assert "built and running in 6 s, compared with 2 s for Docker Compose" in sentences
+    assert "its backups lacked" not in sentences
+    assert "| Servers reboot" not in text
+    assert "An idle agent uses" not in sentences
 
 
 def test_what_the_page_has_a_place_for_is_measured() -> None:

@@ -1,4 +1,4 @@
-"""Run every `sh` block of the tutorial in one Bash session, and check the results that the page promises.
+"""Run every `sh` block of the failover demonstration in one Bash session, and check the results that it promises.
 
 The session runs in a scratch directory that stands in for a fresh clone. The directory has the real `scripts/run`, but
 its `scripts/setup` does nothing and its `.venv` links to the environment of the tests. `build_substitutions` lists the
@@ -25,7 +25,7 @@ from tests.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.integration
 
-TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
+PAGE = ROOT / "docs" / "start" / "failover-demo.md"
 FETCH_CONSOLE = """\
 coproc CONSOLE { exec cloudless console --no-browser; }
 console_pid=$CONSOLE_PID
@@ -46,7 +46,7 @@ def build_substitutions(port_offset: int) -> dict[str, str]:
 def build_script(substitutions: dict[str, str]) -> str:
     """Return a script that runs all blocks, prints the heading of each section and stops at the first failure."""
     lines = ["set -euo pipefail"]
-    for heading, block in re.findall(r"^(## [^\n]+)|^ *```sh\n(.*?)```", TUTORIAL.read_text("utf-8"), re.M | re.S):
+    for heading, block in re.findall(r"^(## [^\n]+)|^ *```sh\n(.*?)```", PAGE.read_text("utf-8"), re.M | re.S):
         lines += [f"echo '{heading}'"] if heading else block.splitlines()
     assert [line for line in substitutions if line not in lines] == [], "substituted lines are missing from the page"
     return "\n".join(substitutions.get(line, line) for line in lines)
@@ -94,9 +94,9 @@ def find_greetings(output: str) -> list[str]:
     return re.findall(r"^(\w+) from agent-\d$", output, re.M)
 
 
-def test_the_tutorial_works_as_printed(tmp_path: Path, binary: EtcdBinary) -> None:
+def test_the_demonstration_works_as_printed(tmp_path: Path, binary: EtcdBinary) -> None:
     if shutil.which("curl") is None:
-        pytest.skip("the tutorial requires curl")
+        pytest.skip("the demonstration requires curl")
     clone, home = tmp_path / "cloudless", tmp_path / "home"
     create_clone(clone)
     home.mkdir()
@@ -108,7 +108,7 @@ def test_the_tutorial_works_as_printed(tmp_path: Path, binary: EtcdBinary) -> No
         "CLOUDLESS_ETCD_BIN": str(binary.path),  # The new home directory has no etcd in its cache.
     }
 
-    output = run_script(build_script(build_substitutions(port_offset)), clone, environment, tmp_path / "tutorial.log")
+    output = run_script(build_script(build_substitutions(port_offset)), clone, environment, tmp_path / "demo.log")
 
     assert re.findall(r"^(agent-\d) +READY", output["Start a cluster"], re.M) == ["agent-1", "agent-2", "agent-3"]
     assert len(re.findall(r"default/web +\d +RUNNING +yes", output["Deploy the application"])) == 2
