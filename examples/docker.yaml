@@ -1,4 +1,4 @@
-# A workload that runs a container image. The node needs a Docker engine (see docs/reference/tasks.md). The container
+# A workload that runs a container image. The node needs a Docker engine (see docs/guides/manifests.md). The container
 # port is fixed, and the agent chooses the host port.
 apiVersion: cloudless/v1
 kind: Workload

@@ -17,8 +17,9 @@ _HEADER = """\
 
 <!-- `python -m generators.reference` generates this page. -->
 
-This page lists every command with its own options. [Command line](command-line.md) describes the
-[common options](command-line.md#common-options), the [Compose options](command-line.md#compose-options) and the exit
+This page lists every command with its own options. [Command line](../guides/command-line.md) describes the
+[common options](../guides/command-line.md#common-options),
+the [Compose options](../guides/command-line.md#compose-options) and the exit
 codes."""
 
 

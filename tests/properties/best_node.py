@@ -1,6 +1,6 @@
 """Rank nodes for a task by the documented preferences, using the cluster's records instead of scheduler code.
 
-See "Preferences" and "Load and projects" in `docs/reference/tasks.md`.
+See the docstrings of `core.scheduling.scorers` and `core.scheduling.node_load`.
 
 Nodes to avoid rank last. The next criteria are `spreadTopology`, the lowest weighted loss, and the fullest node (the
 one with the most headroom with `balance`). Utilization is defined as a fraction of the node's rounded size, so it is

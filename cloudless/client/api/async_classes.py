@@ -230,7 +230,7 @@ class AsyncCompose:
             assume_yes: Has no effect, because only `accept` confirms a risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `password`.
             timeout: The seconds to wait. If you omit it, the wait continues for up to an hour while a migration is
                 making progress.
 
@@ -362,7 +362,7 @@ class AsyncCompose:
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
             assume_yes: Has no effect, because only `accept` confirms a risk.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `empty-volume`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `empty-volume`.
 
         Raises:
             NotFound: The release does not exist.
@@ -1012,7 +1012,7 @@ class AsyncWorkloads:
         Args:
             manifests: Either the paths of manifest files and directories, or manifests as dictionaries.
             namespace: The namespace for manifests that do not specify one.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `database-version`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `database-version`.
 
         Raises:
             InvalidSpec: A manifest is invalid or cannot be read. Nothing was changed.

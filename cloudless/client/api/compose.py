@@ -90,7 +90,7 @@ class Compose(SessionBound):
             assume_yes: Has no effect, because only `accept` confirms a risk.
             update_secrets: `True` replaces the secrets that have a different value in the cluster, and confirms
                 nothing else. `False` keeps the values in the cluster. Default: a replacement raises `Conflict`.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `password`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `password`.
             timeout: The seconds to wait. If you omit it, the wait continues for up to an hour while a migration is
                 making progress.
 
@@ -243,7 +243,7 @@ class Compose(SessionBound):
             run_jobs: Run completed jobs, such as migrations, again.
             same_project: Continue even if the working directory contains a different project with the same name.
             assume_yes: Has no effect, because only `accept` confirms a risk.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `empty-volume`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `empty-volume`.
 
         Raises:
             NotFound: The release does not exist.

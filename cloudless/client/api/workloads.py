@@ -129,7 +129,7 @@ class Workloads(SessionBound):
         Args:
             manifests: Either the paths of manifest files and directories, or manifests as dictionaries.
             namespace: The namespace for manifests that do not specify one.
-            accept: The [kinds of risk](safeguards.md#risks) to accept, such as `database-version`.
+            accept: The [kinds of risk](../guides/safeguards.md#risks) to accept, such as `database-version`.
 
         Raises:
             InvalidSpec: A manifest is invalid or cannot be read. Nothing was changed.

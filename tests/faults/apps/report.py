@@ -50,7 +50,8 @@ replicated record must be available while it is off. A single host boots again, 
 | `random` | For 30 minutes, one host after another loses its power, network, disk or Docker, during releases and \
 backups. Everything must then work without a command. A flushed record may be lost only in a reported failover. \
 A Celery job that a fault interrupts need not run again. |
-| `mistakes` | Nine [risky commands](../../docs/reference/safeguards.md#risks) run without flags or a terminal. None may change anything. |
+| `mistakes` | Nine [risky commands](../../docs/guides/safeguards.md#risks) run without flags or a terminal. \
+None may change anything. |
 | `errors` | A release answers with 500. It must fail, and no visitor's request may fail. |
 | `advice` | With the printed options, an older commit is deployed, and a new password repairs a site that is down. |
 

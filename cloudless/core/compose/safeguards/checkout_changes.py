@@ -1,4 +1,8 @@
-"""Detect that a deployment comes from the wrong checkout, or that it carries a developer's private settings."""
+"""Detect that a deployment comes from the wrong checkout, or that it carries a developer's private settings.
+
+A release records the nearest ancestors of its commit, so an outdated checkout is detected without `git fetch`. No risk
+is raised if neither the release nor the repository has the ancestry, or if the commits are on different branches.
+"""
 
 from __future__ import annotations
 

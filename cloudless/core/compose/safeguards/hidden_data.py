@@ -1,4 +1,8 @@
-"""Report the edits after which data would no longer be mounted, each with a way to keep using the data."""
+"""Report the edits after which data would no longer be mounted, each with a way to keep using the data.
+
+Nothing is reported for a directory without files, a mounted file that no task has changed, or a switch to a volume that
+was imported, cloned or restored and never mounted. A volume that cannot be checked counts as having files.
+"""
 
 from __future__ import annotations
 

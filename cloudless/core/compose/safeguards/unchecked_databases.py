@@ -1,4 +1,9 @@
-"""Decide whether the facts of the database check suffice, and describe the risk if they do not."""
+"""Decide whether the facts of the database check suffice, and describe the risk if they do not.
+
+If the volume cannot be read, a running PostgreSQL server is checked using the version of its image, and the other
+servers pass if their series stays the same. If the image cannot be read, its version is taken from its tag. An unknown
+C library is a risk if the image's name changes, or if only one tag contains `alpine`.
+"""
 
 from __future__ import annotations
 

@@ -258,7 +258,7 @@ HEALTH = (
         "service.drain_timeout_s",
         Custom(_read_drain_timeout, _HOUR, lambda stored_s: _HOUR.write(resolve_drain_timeout_s(stored_s))),
         "How long the stop signal waits for the requests that proxies have already sent to the task. If it is 0, the "
-        "signal does not wait for requests. See [rollouts](tasks.md#requests-in-flight).",
+        "signal does not wait for requests. See [rollouts](../guides/deploy.md).",
     ),
     Field(
         "stopGrace",
@@ -306,7 +306,7 @@ HEALTH = (
         Choice(Reconcile),
         "When a node becomes unreachable, its tasks are replaced. If the node reconnects later, this field "
         "determines whether the original task or the replacement is kept. See "
-        "[rollouts](tasks.md#when-a-lost-node-returns).",
+        "[rollouts](../guides/manifests.md#when-a-lost-node-returns).",
     ),
     Field(
         "stopAfter",
@@ -409,7 +409,7 @@ ROLLOUT = (
         FLAG,
         "Keeps the traffic on each old task until its replacement is available. With `maxSurge: 0`, an update also "
         "starts new tasks first if that is safe and there is capacity. See "
-        "[rollouts](tasks.md#start-first-updates-of-compose-services).",
+        "[rollouts](../guides/deploy.md#update-without-downtime).",
     ),
     Field(
         "rollout.rollbackRelease",

@@ -57,7 +57,7 @@ SERVICE_PORT_FIELDS = (
         "published_address",
         Custom(ports.read_address, TEXT),
         "Publishes the port only on this address, such as `127.0.0.1`. `0.0.0.0` states that `publish` or `hostPort` "
-        "is [meant to be open](safeguards.md#open-ports-and-second-domains) to all clients.",
+        "is [meant to be open](../guides/safeguards.md#open-ports-and-second-domains) to all clients.",
         label="IPv4 address",
         default_label="all addresses",
     ),

@@ -88,7 +88,7 @@ RESOURCES = (
         "resources.requests.gpu",
         "requests.gpus",
         Integer(0, 64),
-        "The number of [GPUs](tasks.md#gpus) that are assigned exclusively to each task.",
+        "The number of [GPUs](../guides/manifests.md#gpus) that are assigned exclusively to each task.",
         written=always,
     ),
     Field(
@@ -159,7 +159,7 @@ REPLICAS = (
             complete=check_dependency,
         ),
         "Workloads in the same namespace that must start before this workload. As a shorthand, you can list only the "
-        "names, as in `after: [db]`. See [start order](tasks.md#start-order).",
+        "names, as in `after: [db]`. See [start order](../guides/compose.md#start-order).",
     ),
     Field(
         "priority",
@@ -318,7 +318,7 @@ PLACEMENT = (
         "placement.group",
         "placement.group",
         Custom(read_plain_name, TEXT),
-        "The name of a [placement group](tasks.md#keep-workloads-on-one-node). The workloads of a "
+        "The name of a [placement group](../guides/manifests.md#keep-workloads-on-one-node). The workloads of a "
         "namespace that have the same group run on the same node, and move together. A workload's own volumes and "
         "placement rules take precedence. You cannot combine this field with `mode: PER_NODE`.",
         label="name",

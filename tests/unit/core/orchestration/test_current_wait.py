@@ -207,7 +207,7 @@ def test_every_obstacle_of_the_scheduler_has_a_reason():
 
 
 def test_the_reference_lists_every_reason_with_its_decision():
-    page = (Path(__file__).parents[4] / "docs/reference/tasks.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/reference/http.md").read_text()
     rows = re.findall(r"^\| (`.+?`) \| .+ \| (Waits|Stops) \|$", page, re.MULTILINE)
     listed = {code: result for codes, result in rows for code in re.findall(r"`(.+?)`", codes)}
     results = {WaitEnd.ITSELF: "Waits", WaitEnd.USER: "Stops"}

@@ -1,4 +1,10 @@
-"""Pin services to the node that has what they need: a host path, a Docker volume or a server on the host."""
+"""Pin services to the node that has what they need: a host path, a Docker volume or a server on the host.
+
+A host path or external volume is expected on the first of these nodes: the one that the constraints select, the one on
+which the service is deployed, the one to which another service with that path is pinned, the one that was chosen for
+the project earlier, the one on which `up` runs, the cluster's only node, or, for a new project, the ready node with the
+most memory.
+"""
 
 from __future__ import annotations
 
