@@ -31,7 +31,7 @@ restricted to namespaces and request a task from another namespace by its ID, yo
 
 A [CI credential](../guides/ci.md) has the same access as a viewer or an operator who is restricted to namespaces,
 except that it cannot call `Renew`, `Reenrol`, `DeleteVolumeBackups` or `DisableVolumeBackups`, or
-[destroy data](releases.md#ci-credentials) through other calls.
+[destroy data](../guides/ci.md#limits) through other calls.
 """
 
 

@@ -87,7 +87,9 @@ def _render_tables() -> Iterator[str]:
         yield "|---|---|---|---|"
         for located in rows:
             label = located.field.label or located.field.type.label
-            default = _describe_default(located, defaults) + ("s" if label == Duration.label else "")
+            default = _describe_default(located, defaults)
+            if label == Duration.label and default[-1].isdigit():
+                default += "s"
             yield f"| `{located.path}` | {label} | {default} | {_describe_field(located.field)} |"
         yield ""
 

@@ -1,4 +1,8 @@
-"""The limits that the coordinator adds to a preview's workloads, and the settings that it rejects for every caller."""
+"""The limits that the coordinator adds to a preview's workloads, and the settings that it rejects for every caller.
+
+Previews have the lowest CPU weight, and the kernel kills them first. A named network, and an external one that only
+leads to Traefik, become private to the preview. If the secret with the login is missing, a new preview admits nobody.
+"""
 
 from __future__ import annotations
 

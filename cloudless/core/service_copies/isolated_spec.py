@@ -1,4 +1,8 @@
-"""Turn the spec of a service into that of its copy, which runs alone and without a network."""
+"""Turn the spec of a service into that of its copy, which runs alone and without a network.
+
+The copy has no ports, routes, health checks, dependencies, pre-deploy steps or schedules. Only a database server runs
+the service's command, because any other command could migrate or change the data.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Select the release that a rollback restores."""
+"""Select the release that a rollback restores.
+
+The default is the last healthy release before the newest one, without the releases that a rollback has reverted. If
+none was healthy, it is the previous release. A second rollback in a row must name its target, so that a repeated
+command cannot go further back by accident.
+"""
 
 from __future__ import annotations
 

@@ -112,7 +112,7 @@ CONTAINERS = (
         "previewDiskLimit",
         "container.preview_disk_mb",
         MEMORY,
-        "The cluster sets this field in a [preview](previews.md), and rejects it elsewhere.",
+        "The cluster sets this field in a [preview](../guides/previews.md), and rejects it elsewhere.",
     ),
     Field(
         "shmSize",
@@ -184,7 +184,7 @@ CONTAINERS = (
         "container.sidecar_of.exec",
         FLAG,
         "Runs the command of a scheduled workload inside the owner's container, like `docker exec`. See "
-        "[jobs](releases.md#jobs-inside-a-container).",
+        "[jobs](../guides/jobs.md#run-a-job-inside-a-running-container).",
     ),
     Field(
         "sidecarOf.whenReady",

@@ -422,13 +422,13 @@ ROLLOUT = (
         "rollout.skipHomePageCheck",
         "rollout.skip_home_page_check",
         FLAG,
-        "Turns off the [home page check](releases.md#the-home-page-check) of a Compose service.",
+        "Turns off the [home page check](../guides/deploy.md#the-home-page-check) of a Compose service.",
     ),
     Field(
         "rollout.requireSnapshot",
         "rollout.require_snapshot",
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
-        "Does not start a new version if its [restore point](restore-points.md#if-a-restore-point-fails), or the "
+        "Does not start a new version if its [restore point](../guides/update.md#if-a-restore-point-fails), or the "
         "undo snapshot of a protected volume, has failed.",
         default_label="true for migrations and new registry images with `rollbackRelease`, otherwise false",
     ),

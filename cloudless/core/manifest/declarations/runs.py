@@ -31,7 +31,7 @@ _SCHEDULE = Record(
             "time_zone",
             Custom(runs.read_time_zone, TEXT),
             "The IANA time zone of the cron expression, such as `Europe/Berlin`. The default is the "
-            "[zone in the variable `TZ`](releases.md#schedules), or else UTC.",
+            "[zone in the variable `TZ`](../guides/jobs.md#run-a-job-on-a-schedule), or else UTC.",
         ),
         Field(
             "overlap",
@@ -86,7 +86,7 @@ _STEP = Record(
             _TIMEOUT,
             "How long the step may take before it fails, or 0 for no limit.",
             written=lambda step: not step.has_default_timeout,
-            default_label="5 minutes without [progress](releases.md#long-migrations)",
+            default_label="5 minutes without [progress](../guides/jobs.md#long-migrations)",
         ),
     ),
     prepare=runs.note_step_timeout,

@@ -1,4 +1,8 @@
-"""Summarize the image updates that a destination has not received yet."""
+"""Summarize the image updates that a destination has not received yet.
+
+The summary covers all namespaces, and is sent only if there is news. Each new digest, and each tag whose check fails
+twice in a row, is reported once.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Determine whether a task on this node receives traffic, and how long to drain its connections before stopping it."""
+"""Determine whether a task on this node receives traffic, and how long to drain its connections before stopping it.
+
+Many servers exit as soon as they receive SIGTERM, so the signal waits for routed requests. That wait never exceeds
+`stopAfter`, and is skipped after a failed liveness probe. The signal is not delayed for the last task behind a
+published port without a route, because no other task could take its connections.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Validate a user's request for a run, and add the run to the history. The leader then starts the run."""
+"""Validate a user's request for a run, and add the run to the history. The leader then starts the run.
+
+A schedule's timeout and overlap policy apply, so `SKIP` rejects the request while a run is active. A run with its own
+arguments neither causes nor clears the problem `run-failed`.
+"""
 
 from __future__ import annotations
 

@@ -11,6 +11,10 @@ a result is not required. The task template is not involved, so turning the chec
 A first deployment, a rollback and the update of a broken site have no working version that could keep the visitors.
 Their tasks get `TaskDesired.awaited_pages` instead, which delay readiness only briefly. While such a page fails, the
 agent reports `TaskObserved.page_error`, and the release is not healthy. That never causes an automatic rollback.
+
+Because only working pages are required, a fix for a page that already fails can always be deployed. A task that starts
+for a restart, a failover or scaling is checked only while the newest release is deploying or has failed. Previews are
+not checked.
 """
 
 from __future__ import annotations

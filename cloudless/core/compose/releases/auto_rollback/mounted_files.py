@@ -1,6 +1,10 @@
 """Recognize a release that has changed only the mounted files of a service.
 
 Such a release runs the same program, so it is not expected to migrate data or to start more slowly.
+
+The rollback therefore does not wait for it. It also restores a service that has become healthy, unless a directory has
+changed and the service writes to another volume: the directory may contain code, which may have migrated that data. A
+folder keeps all its new files if a service that stays on the new version mounts it.
 """
 
 from __future__ import annotations
