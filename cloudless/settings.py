@@ -83,9 +83,9 @@ class CoordinatorSettings:
     - `dns_address` is where the coordinator answers DNS queries for workloads, over UDP and TCP, from any client that
       can reach it. An empty value disables this. The names end in `dns_domain` and have a TTL of `dns_ttl_s`. If the
       coordinator's state is older than `dns_stale_max_s`, it refuses queries as long as another coordinator is healthy.
-    - `log_format` is `human` or `json` (docs/reference/monitoring.md).
+    - `log_format` is `human` or `json` (docs/guides/logs.md).
     - `otlp_endpoint` is the URL that traces are sent to. An empty value disables tracing. `trace_ratio` is the fraction
-      of new traces that are sampled, from 0 to 1 (docs/reference/monitoring.md).
+      of new traces that are sampled, from 0 to 1 (docs/guides/notifications.md).
     - `http_cors_origins` lists the origins whose web pages may call the HTTP API from a browser. List only trusted
       origins, because such a page acts with the certificate of the user who views it.
     """

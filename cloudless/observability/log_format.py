@@ -35,7 +35,7 @@ def format_human_line(record: Mapping[str, Any]) -> str:
 
 
 def format_json_line(record: Mapping[str, Any], process: str, node_id: str) -> str:
-    """Format a log record as a JSON object. The fields are documented in docs/reference/monitoring.md."""
+    """Format a log record as a JSON object. The fields are documented in docs/guides/logs.md."""
     line: dict[str, object] = {
         "time": record["time"].isoformat(timespec="milliseconds"),
         "level": record["level"].name,

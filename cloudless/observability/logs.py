@@ -1,4 +1,4 @@
-"""Configure logging to stderr in human-readable or JSON format (see docs/reference/monitoring.md).
+"""Configure logging to stderr in human-readable or JSON format (see docs/guides/logs.md).
 
 A process logs one line for each meaningful change. Warnings from libraries and from Python, and uncaught exceptions, go
 through the same sink. Repetitive lines are rate-limited (`log_rate_limit`), and secrets are redacted (`secret_filter`).

@@ -54,7 +54,7 @@ def _list_service_limits() -> dict[str, str]:
         "`labels` (`containerLabels`)": _describe_texts("containerLabels", "labels"),
         "Total text of the image, command, variables, labels, probes and mounts": _format_bytes(TEMPLATE_BYTES_MAX),
         "`ports`, and the ports of routes (`ports`)": f"{_count('ports')}, including each port of a range",
-        "[Discovered ports](network.md#discovered-ports)": f"{discovered_ports.PORTS_MAX} of each kind",
+        "[Discovered ports](../guides/networking.md#discovered-ports)": f"{discovered_ports.PORTS_MAX} of each kind",
         "`volumes`, `tmpfs`, `secrets` and `configs` (`files`)": _count("volumes", "tmpfs", "secrets", "files"),
         "`depends_on` (`after`)": _count("after"),
         "`networks`": _count("networks"),

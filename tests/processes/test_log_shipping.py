@@ -19,7 +19,7 @@ from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker]
 
-GUIDE = Path(__file__).parents[2] / "docs/reference/monitoring.md"
+GUIDE = Path(__file__).parents[2] / "docs/guides/logs.md"
 MESSAGE = 'Zoë said "hi" \\ 100%'
 LONG_BYTES = 12_000
 

@@ -19,7 +19,7 @@ from tests.free_ports import free_ports
 from tests.unit.core.network.service_discovery.dns_fixtures import WEB, Responder
 from tests.waiting import DEADLINE_S
 
-GUIDE = (ROOT / "docs/reference/network.md").read_text(encoding="utf-8")
+GUIDE = (ROOT / "docs/guides/networking.md").read_text(encoding="utf-8")
 ADDRESSES = {"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"}
 # Whoever trusts the root's keys asks the root for them: here a port where nobody answers.
 UNBOUND = """

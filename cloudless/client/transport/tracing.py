@@ -1,4 +1,4 @@
-"""Start a trace for a CLI command if tracing is enabled in the environment (see docs/reference/monitoring.md)."""
+"""Start a trace for a CLI command if tracing is enabled in the environment (see docs/guides/notifications.md)."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ CONTAINERS = (
         "dns.clusterFirst",
         "container.dns.cluster_first",
         FLAG,
-        "Resolves [cluster names first](network.md#use-your-own-dns-servers), so that `dns.servers` and "
+        "Resolves [cluster names first](../guides/networking.md#use-your-own-dns-servers), so that `dns.servers` and "
         "`dns.search` apply only to other names.",
     ),
     Field(

@@ -32,7 +32,7 @@ NAME_RESOLUTION = (
         "networkNames.aliases",
         "service.names.aliases",
         RecordList(_ALIAS, names.NETWORK_NAMES_MAX, "a mapping with a `name` field"),
-        "[Aliases](network.md#names-within-a-network) that only the containers in the workload's networks "
+        "[Aliases](../guides/networking.md#names-within-a-network) that only the containers in the workload's networks "
         "can resolve. These aliases can contain dots, and several workloads can share one.",
     ),
     Field(
@@ -52,7 +52,7 @@ NAME_RESOLUTION = (
         "trafficBeforeReady",
         "service.traffic_before_ready",
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
-        "Sends connections to [running tasks that are not ready](network.md#connections-before-a-task-is-ready)"
+        "Sends connections to [running tasks that are not ready](../guides/networking.md#service-addresses)"
         " while no task is ready. Routes still use only ready tasks.",
         default_label="true for Compose services, otherwise false",
     ),

@@ -40,7 +40,7 @@ SERVICE_PORT_FIELDS = (
         "port",
         "port",
         PORT_NUMBER,
-        "The port number that clients use when they connect to the workload's [DNS name](network.md#dns-names). "
+        "The port number that clients use when they connect to the workload's [DNS name](../guides/networking.md#dns-names). "
         "Clients can also use the `containerPort` or `hostPort` number with that DNS name.",
         default_label="none",
     ),
@@ -49,7 +49,7 @@ SERVICE_PORT_FIELDS = (
         "published",
         PORT_NUMBER,
         "A port to publish on every node. The port is open to all clients. Only one workload in the cluster can "
-        "publish a given port. See [ports](network.md#ports).",
+        "publish a given port. See [ports](../guides/networking.md#publish-a-tcp-or-udp-port).",
         default_label="none",
     ),
     Field(
@@ -80,7 +80,7 @@ _PORT = Record(
             "host_port",
             PORT_NUMBER,
             "A fixed port on the task's node, which is open to all clients. If this field is 0, the agent chooses a "
-            "free port. You cannot use a [port that cloudless needs](network.md#reserved-ports) on that "
+            "free port. You cannot use a [port that cloudless needs](../guides/networking.md#reserved-ports) on that "
             "node.",
             written=always,
         ),
@@ -143,7 +143,7 @@ PORTS = (
         "sharedNetworks",
         "service.shared_networks",
         Custom(networks.read_shared_networks, TextList(names.NETWORKS_MAX, 255)),
-        "The [shared networks](network.md#shared-networks) that the workload joins, which connect it "
+        "The [shared networks](../guides/networking.md#connect-two-projects) that the workload joins, which connect it "
         "to workloads in other namespaces. Each entry is a cluster-wide name, or `NAMESPACE/NETWORK` for one of the "
         "`networks` of another namespace.",
     ),
@@ -312,7 +312,7 @@ _ROUTE_FIELDS = (
         "forwardAuth",
         "forward_auth",
         Nested(_FORWARD_AUTH),
-        "Lets an [authentication service](ingress.md#private-routes) approve each request.",
+        "Lets an [authentication service](../guides/https.md#private-routes) approve each request.",
         label="mapping",
     ),
     RouteOption(
@@ -334,7 +334,7 @@ _ROUTE_FIELDS = (
         "sticky",
         "sticky",
         FLAG,
-        "Sets a cookie that keeps each client on the same task. See [sticky sessions](ingress.md#sticky-sessions).",
+        "Sets a cookie that keeps each client on the same task. See [sticky sessions](../guides/https.md#sticky-sessions).",
         forwarding_only=True,
     ),
     RouteOption(
@@ -371,7 +371,7 @@ _ROUTE_FIELDS = (
         "requestLog",
         "request_log",
         Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
-        "Whether the proxy [logs the route's requests](requests.md#what-is-logged). With `addresses`, it also logs "
+        "Whether the proxy [logs the route's requests](../guides/requests.md#choose-what-is-logged). With `addresses`, it also logs "
         "the address of each client.",
         label="true, false or `addresses`",
         default_label="true",
@@ -381,7 +381,7 @@ _ROUTE_FIELDS = (
         "concurrencyLimit",
         "concurrency_limit",
         Custom(ingress.read_concurrency_limit, AnyOf((Integer(0, ingress.CONCURRENCY_MAX), FLAG, Literals(("auto",))))),
-        "The number of requests that each proxy lets into the tasks during a [flood](ingress.md#floods). With 0 or "
+        "The number of requests that each proxy lets into the tasks during a [flood](../guides/requests.md#floods). With 0 or "
         "`false`, there is no limit.",
         label="a number, `false` or `auto`",
         default_label="auto",

@@ -150,7 +150,7 @@ class BottleneckDescription:
     def _suggest_measuring(self) -> str:
         node = self._bottleneck.node_id or "the node"
         if self._bottleneck.is_unsupported:
-            return f"Enable pressure stall information on {node}; see docs/reference/requests.md#readings."
+            return f"Enable pressure stall information on {node}; see docs/guides/requests.md#readings."
         return f"Wait two minutes. If the readings are still missing, check that {node} is online and up to date."
 
     def _suggest_sharing(self, resource: str, hardware: str) -> str:
