@@ -1,4 +1,9 @@
-"""Format log records as human-readable text or as JSON lines, with secrets redacted in both formats."""
+"""Format log records as human-readable text or as JSON lines, with secrets redacted in both formats.
+
+In JSON, `method`, `caller` and `request_id` describe the API call, and `term` and `revision` are the leader's election
+term and the etcd revision. `source` is `etcd` for a line of the etcd member, and `repeated` counts suppressed lines.
+Invalid settings and Python errors before startup are reported in plain text in both formats.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,22 @@
 While tracing is disabled, starting a span costs one function call that returns a shared no-op object. `start_tracing`
 installs a tracer. It is defined in `otlp`, which is imported only if tracing is enabled. A trace continues in another
 process through its W3C trace context, which is sent with an RPC or stored in the record that triggers the work.
+
+The trace of an update covers the first start of each task that is scheduled within ten minutes. It continues across a
+leader change, and ends with the next update::
+
+    cloudless workload apply          CLI
+    └ ApplyWorkload                   coordinator that received the request
+      └ commit                        ends when the change is stored in etcd
+        └ schedule                    leader; ends when the tasks are stored
+          ├ journal                   agent; ends when the task is saved to disk
+          ├ start task                agent
+          │ ├ prepare                 ends when the image is available
+          │ ├ network                 ends when DNS names and nftables rules are ready
+          │ └ executor start          ends when the process or container is running
+          └ report task               the agent's coordinator; ends when the report is stored
+
+Leader failovers are traced regardless of the sampling ratio. Streaming calls are not traced.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Compare a zone with the records that the cluster needs."""
+"""Compare a zone with the records that the cluster needs.
+
+New addresses are added before old ones are removed. If the zone is full, outdated addresses are replaced in one step,
+and additional names wait for space. Route 53 and RFC 2136 have no error code for a full zone.
+"""
 
 from __future__ import annotations
 
