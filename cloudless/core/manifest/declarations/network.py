@@ -40,7 +40,8 @@ SERVICE_PORT_FIELDS = (
         "port",
         "port",
         PORT_NUMBER,
-        "The port number that clients use when they connect to the workload's [DNS name](../guides/networking.md#dns-names). "
+        "The port number that clients use when they connect to the workload's "
+        "[DNS name](../guides/networking.md#dns-names). "
         "Clients can also use the `containerPort` or `hostPort` number with that DNS name.",
         default_label="none",
     ),
@@ -152,7 +153,7 @@ PORTS = (
         "service.static_addresses",
         Custom(networks.read_static_addresses, networks.STATIC_ADDRESSES),
         "Maps an entry of `networks` or `sharedNetworks` to a [static IPv4 address]"
-        "(network.md#static-addresses) at which the members of that network reach the workload.",
+        "(../guides/networking.md#static-addresses) at which the members of that network reach the workload.",
     ),
     Field(
         "internalOnly",
@@ -334,7 +335,8 @@ _ROUTE_FIELDS = (
         "sticky",
         "sticky",
         FLAG,
-        "Sets a cookie that keeps each client on the same task. See [sticky sessions](../guides/https.md#sticky-sessions).",
+        "Sets a cookie that keeps each client on the same task. "
+        "See [sticky sessions](../guides/https.md#sticky-sessions).",
         forwarding_only=True,
     ),
     RouteOption(
@@ -371,8 +373,8 @@ _ROUTE_FIELDS = (
         "requestLog",
         "request_log",
         Custom(ingress.read_request_log, AnyOf((FLAG, Literals(("addresses",)))), ingress.format_request_log),
-        "Whether the proxy [logs the route's requests](../guides/requests.md#choose-what-is-logged). With `addresses`, it also logs "
-        "the address of each client.",
+        "Whether the proxy [logs the route's requests](../guides/requests.md#choose-what-is-logged). "
+        "With `addresses`, it also logs the address of each client.",
         label="true, false or `addresses`",
         default_label="true",
         has_service_default=True,
@@ -381,8 +383,8 @@ _ROUTE_FIELDS = (
         "concurrencyLimit",
         "concurrency_limit",
         Custom(ingress.read_concurrency_limit, AnyOf((Integer(0, ingress.CONCURRENCY_MAX), FLAG, Literals(("auto",))))),
-        "The number of requests that each proxy lets into the tasks during a [flood](../guides/requests.md#floods). With 0 or "
-        "`false`, there is no limit.",
+        "The number of requests that each proxy lets into the tasks during a [flood](../guides/requests.md#floods). "
+        "With 0 or `false`, there is no limit.",
         label="a number, `false` or `auto`",
         default_label="auto",
         since=(Since("0.15", affects_agents=False),),
