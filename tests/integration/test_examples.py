@@ -145,7 +145,8 @@ def test_an_example_runs_or_is_refused_by_just_what_is_not_honoured_yet(example:
 
 @with_cluster(WITH_DOCKER)
 def test_a_container_reaches_the_workload_of_the_guide_to_names(cluster: LocalCluster, tmp_path: Path) -> None:
-    db = (ROOT / "docs/guides/networking.md").read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
+    section = (ROOT / "docs/guides/networking.md").read_text(encoding="utf-8").partition("### DNS names\n")[2]
+    db = section.split("```yaml\n")[1].partition("```")[0]
     stand_in = f"image: {IMAGE}\n  stopGrace: 1s\n  command: [httpd, -f, -p, '5432', -h, /etc]"
     fetch = "for n in db postgres db.shop.cloudless; do until wget -O- $n:5432/mark; do sleep 0.1; done; done"
     rest = "restartPolicy: {policy: NEVER}, dns: {servers: [127.0.0.1]}"  # no miss goes to this machine's resolver

@@ -17,7 +17,8 @@ HEADER = _LINE.format("ROW", "VERDICT", "USUAL P95", "SLOW P95", "WARNED", "WARN
 _INTRODUCTION = f"""
 ### Slow routes
 
-These rows check that cloudless names the [bottleneck](../../docs/guides/requests.md#bottlenecks) of a slow route. To run all of them, use
+These rows check that cloudless names the [bottleneck](../../docs/guides/requests.md#bottlenecks) of a slow route.
+To run all of them, use
 `sudo scripts/faults site slow-routes`. Each row has its own web server and PostgreSQL, and all share one Debian host.
 Each site has {VISITORS} visitors, who pause for {PAUSE_S:g} s between pages and measure the percentiles.
 
