@@ -1,5 +1,5 @@
 # A highly available cluster with three coordinators and three agents. Add `--profile monitoring` to also start
-# Prometheus, Alertmanager, Grafana, Jaeger and Loki. See docs/reference/administration.md for how to use, maintain and
+# Prometheus, Alertmanager, Grafana, Jaeger and Loki. See compose/README.md for how to use, maintain and
 # remove the cluster. scripts/test-ha-cluster.sh tests this file.
 #
 #   scripts/image

@@ -1,4 +1,4 @@
-# A cluster with one coordinator and three agents. See docs/reference/administration.md for how to use, maintain and remove
+# A cluster with one coordinator and three agents. See compose/README.md for how to use, maintain and remove
 # the cluster.
 #
 #   scripts/image

@@ -16,6 +16,10 @@ Every step has a time limit, so the shutdown also completes without a coordinato
 
 On SIGTERM, the agent takes these steps only if systemd reports that the whole host is shutting down. A task that does
 not resume fails only after the boot, because the leader would not replace a finished task while the host is off.
+
+The agent extends systemd's stop timeout as needed, but systemd forces the shutdown after 30 minutes. After the boot,
+the agent waits up to 30 seconds for a coordinator to confirm its tasks, because they may have been replaced.
+Interrupted jobs and tasks with `stopAfter` wait indefinitely.
 """
 
 from __future__ import annotations

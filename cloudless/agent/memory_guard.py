@@ -3,6 +3,10 @@
 Without swap, the kernel evicts the code of all programs before it kills one, and that can freeze a host for many
 minutes. The guard needs neither Docker nor a coordinator for a kill. It measures the tasks only when the host's free
 memory has changed, and `core.tasks.memory_shortage` selects the task.
+
+The guard also acts under memory pressure if processes are stalled for 30% of the time. It must see a task's cgroup,
+which excludes an agent in a container, and the process tasks of an agent without root. If a task outruns the guard, the
+kernel's scores apply: -900 for the agent, the coordinator and etcd, and -500 for a recognized database.
 """
 
 from __future__ import annotations

@@ -2,6 +2,15 @@
 
 The source is not modified before the switch. A failed or interrupted move is abandoned, so that the tasks start again
 without delay, and the next attempt never reuses its partial copy.
+
+The new disk must be mounted at boot, with neither `ro` nor `noexec`. It must fit the data, the whole pool file, the
+disk reserve and a margin. The copy preserves owners, hard links and extended attributes. A pool that is directly on
+Btrfs is not moved, because a copy would lose its snapshots.
+
+Volumes with a standby move to another node before the reboot and stay there, which can leave a gap in PostgreSQL's
+archived log. If one with automatic failover cannot leave, the move is rejected, because it could fail over during the
+copy. The node's identity is on the new disk, so only a coordinator on the same host can report that this disk is
+missing.
 """
 
 from __future__ import annotations

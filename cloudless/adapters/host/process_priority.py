@@ -6,6 +6,11 @@ without cgroups the kernel first divides CPU time between sessions (see sched(7)
 
 The systemd units have high CPU and I/O weights. Niceness only applies within a cgroup, so bulk work must leave the
 unit's cgroup to give up those weights.
+
+A task's CPU weight is proportional to its request, and a container without a request has the weight of at least one
+core. Process tasks share one weight outside `system.slice`, unless `CLOUDLESS_CGROUP_PARENT=none` puts them into the
+agent's cgroup. I/O weights need cgroup v2, and the BFQ scheduler or the `io.cost` controller. No weight helps if a
+hypervisor limits the whole host.
 """
 
 from __future__ import annotations

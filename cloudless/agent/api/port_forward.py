@@ -2,6 +2,9 @@
 
 Each direction ends with an explicit `end_of_data` message. If the stream ends without it, the connection is reset, so
 that the task cannot mistake an interrupted upload for a complete one.
+
+All ports of a container are reachable, even on loopback. An agent without root on the Docker host reaches only the
+declared and discovered ports. A process shares the node's network, so only its declared ports are reachable.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The agent keeps starting and restarting its tasks under memory pressure, because a restart often frees the memory. The
 leader decides which tasks to place elsewhere.
+
+Page cache counts as available memory, and swap does not. A task that reaches its own limit causes no pressure. The
+threshold is 2.5 times as high while memory reclaim stalls processes for 10% of the time.
 """
 
 from __future__ import annotations

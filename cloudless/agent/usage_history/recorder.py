@@ -1,4 +1,8 @@
-"""Add a sample to the usage history at the end of every minute, even while no coordinator is reachable."""
+"""Add a sample to the usage history at the end of every minute, even while no coordinator is reachable.
+
+The history takes at most 10 MB of memory, which is enough for about 1,500 workloads and routes. If several hundred of
+them are busy, the newest ones lose their response times. It survives a restart, but a crash loses up to five minutes.
+"""
 
 from __future__ import annotations
 

@@ -357,7 +357,7 @@ class Installer:
         )
         return StartupError(
             f"the {role} service is configured but cannot be started, because this host does not run systemd",
-            hint=f"configure your process supervisor to run `{command}` (docs/start/deploying.md has an "
+            hint=f"configure your process supervisor to run `{command}` (docs/guides/administration.md has an "
             "example for OpenRC), then run this command again",
         )
 

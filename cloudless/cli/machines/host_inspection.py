@@ -187,7 +187,7 @@ def _check_requirements(values: Mapping[str, str], pythons: Sequence[Python], no
     if "systemd" not in values:
         problems.append(
             FieldViolation(
-                "", "the host does not run systemd; install cloudless manually as described in docs/start/deploying.md"
+                "", "the host does not run systemd; install cloudless manually (see docs/guides/administration.md)"
             )
         )
     free_kb = values.get("free_kb", "")

@@ -25,6 +25,9 @@ selects, and those of per-node workloads.
 
 This module only selects the tasks. `slot_reconciler` moves them as it does for a drain, so the old task is stopped when
 its replacement is available. Unlike a drain, a condition never stops a task for which no other node is found.
+
+After a runtime failure, a task that must not overlap with its replacement is replaced only if it no longer serves. A
+task with `stopAfter`, or the only writer of a network drive, is replaced once the agent confirms its exit.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ running while the machine is suspended. That clock does not survive a reboot. Af
 record of the last response, the elapsed time is unknown and the limit counts as exceeded.
 
 The agent may crash or hang, so a separate watchdog also enforces each task's `TaskLimit`.
+
+The watchdog cannot stop other containers if the agent's own container is killed. If Docker hangs, it kills a container
+through its cgroup, which needs root on the host. After a restart of the agent, the limit may expire early by up to 10%
+or 30 seconds. A task that finished while the agent was away also counts as stopped, so a job can run again.
 """
 
 from __future__ import annotations

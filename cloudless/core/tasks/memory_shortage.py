@@ -3,6 +3,10 @@
 The history keeps the latest sample of the tasks' sizes for each level of free memory. It is therefore small, and it
 covers a leak of seconds as well as a leak of months. A task is a suspect only if it is still growing, so a large task
 that has finished starting is never blamed for the growth of another.
+
+Another task is stopped instead of a database or a migration if it has grown by a third as much. Each point of
+`oom_score_adj` counts as a thousandth of the host's memory, as in the kernel. A database with a positive value is not
+stopped last. A task within its memory limit is never selected, unless that limit exceeds the host's memory.
 """
 
 from __future__ import annotations

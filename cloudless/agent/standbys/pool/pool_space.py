@@ -1,4 +1,9 @@
-"""Decide when the pool grows, and when it is low on space."""
+"""Decide when the pool grows, and when it is low on space.
+
+A pool file grows ahead of the writes, leaves the disk reserve free, and never shrinks. A task gets ENOSPC if it
+allocates more than the free space in one call, or fills that space while the agent is stopped. The file is mounted with
+`nodev`, and its extended attributes and symlinks can have about 3,900 bytes each.
+"""
 
 from __future__ import annotations
 

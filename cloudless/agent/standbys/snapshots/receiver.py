@@ -2,6 +2,9 @@
 
 The stream is untrusted. It is applied to a new subvolume in an empty staging directory, so it cannot modify the earlier
 snapshots. Btrfs verifies the checksum of each command, and the sender confirms the size of the whole stream.
+
+`btrfs receive` runs as root, and Btrfs does not prevent a stream from cloning other files of the same file system into
+the staging directory.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Every collection first queries a coordinator for the images that the cluster references. Without a response, nothing is
 removed. `adapters.docker.images.image_removal` defines which images may be removed.
+
+A pinned image has the tag `NAME:cloudless-DIGEST`, which protects it from `docker image prune` without `--all`. Once
+that is its only tag, it counts as pulled by the agent.
 """
 
 from __future__ import annotations

@@ -93,7 +93,7 @@ def _require_open_ports(plan: Plan, connectivity: Connectivity) -> None:
     raise StartupError(
         f"{_NOT_INSTALLED}, because the network or a firewall that it cannot change blocks required ports",
         hint="allow the inbound rules above, for example in your provider's firewall, and run the same command again. "
-        "If the hosts have no common network, see docs/reference/hosts.md",
+        "If the hosts have no common network, see docs/start/deploying.md",
     )
 
 

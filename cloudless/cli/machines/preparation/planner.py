@@ -96,7 +96,7 @@ def _require_unique_address(host: HostPlan, plan: Plan) -> None:
         if other is not host and other.address == host.address and not other.is_down and not host.installed_roles:
             raise StartupError(
                 f"the hosts {host.name} and {other.name} both have the address {host.address}",
-                hint="use --address to select a network that connects the hosts; see docs/reference/hosts.md",
+                hint="use --address to select a network that connects the hosts; see docs/start/deploying.md",
             )
 
 
@@ -125,4 +125,4 @@ def _list_host_warnings(host: HostPlan) -> Iterator[str]:
 def _list_network_warnings(plan: Plan) -> Iterator[str]:
     addresses = [ip_address(host.address) for host in plan.joining]
     if any(address.version == 6 for address in addresses):
-        yield "service addresses and published ports need IPv4, but the hosts use IPv6; see docs/reference/hosts.md"
+        yield "service addresses and published ports need IPv4, but the hosts use IPv6; see docs/start/deploying.md"

@@ -11,6 +11,10 @@ Before a voter moves, the other voters test its ports again, because a firewall 
 marker file that changes its settings, and restarts. Its etcd member starts even if the member list has the old peer
 port, because a cluster of one or two voters could not update the list without that member. A learner or a joining
 coordinator detects the move from the voters' responses, and joins again on its new ports.
+
+Only the API and etcd ports are tested for reachability, and the others for conflicts. A custom port is kept. The move
+cannot handle a common port that is advertised under another number, as in containers. A coordinator that is restored
+from a later backup moves again. With an earlier backup, it stays on the ports of its settings.
 """
 
 from __future__ import annotations

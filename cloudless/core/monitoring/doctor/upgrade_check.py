@@ -205,7 +205,7 @@ def _list_notes(
     if etcd := _find_downgrade(coordinators, target):
         yield (
             "all etcd members run a newer etcd version than the target version; run `etcdctl downgrade enable "
-            f"{etcd}` first (see reference/administration.md)"
+            f"{etcd}` first (see docs/guides/administration.md)"
         )
     if any(_is_other_major(coordinator.version, target.version) for coordinator in changing):
         yield f"the target version {target.version} is a different major version; read its release notes first"

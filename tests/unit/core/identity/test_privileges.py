@@ -150,7 +150,7 @@ LINES: dict[str, tuple[WorkloadSpec, ...]] = {
 
 
 def rows() -> dict[str, list[str]]:
-    text = (ROOT / "docs" / "reference" / "security.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs" / "reference" / "access.md").read_text(encoding="utf-8")
     section = text.partition("## Privileges of tasks")[2].partition("\n## ")[0]
     cells = [[cell.strip() for cell in line.strip("|").split("|")] for line in section.splitlines() if line[:1] == "|"]
     return {first: rest for first, *rest in cells[2:]}
