@@ -32,7 +32,7 @@ OLDEST_SUPPORTED_LEVEL = "0.14"
 """The level of the latest release. Only coordinators, agents and clients from that release on run beside this one."""
 UPGRADE_ROUTE = (
     f"first upgrade all hosts to {OLDEST_SUPPORTED_LEVEL} with that version's `cloudless upgrade --finish`, and then "
-    "upgrade to this version; see docs/reference/older-versions.md"
+    "upgrade to this version; see docs/guides/upgrade.md"
 )
 
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+)")

@@ -122,7 +122,7 @@ def _parse_identities(kind: str, names: tuple[str, ...]) -> tuple[str, tuple[str
 
 
 _NEXT_STEPS = """
-Next steps (docs/reference/security.md):
+Next steps (docs/guides/security.md):
   1. Check `cloudless identity list` for identities that you do not recognize, and revoke them.
   2. With all nodes online, run `cloudless ca rotate --hurry` twice. Wait a minute before each run.
   3. Then replace all CI credentials (`cloudless credential list`), because they still trust the old CA."""

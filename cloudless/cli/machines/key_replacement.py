@@ -33,7 +33,7 @@ from cloudless.errors import BackupError, BadCredentials, CloudlessError, Confli
 from cloudless.rpc.v1.volume_backup_pb2 import GetKeyReplacementResponse
 from cloudless.settings import read_coordinator_settings
 
-_PROCEDURE = "docs/reference/security.md#respond-to-a-compromised-coordinator"
+_PROCEDURE = "docs/guides/security.md#respond-to-a-compromised-coordinator"
 
 
 def replace_key(

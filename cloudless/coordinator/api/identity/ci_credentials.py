@@ -69,6 +69,6 @@ def _list_pins(view: View) -> list[str]:
     if not records:
         raise Conflict(
             "CI credentials require TLS, but this cluster has no certificate authority",
-            hint="set CLOUDLESS_TLS_ENABLED=true on all coordinators and agents; see docs/reference/security.md",
+            hint="set CLOUDLESS_TLS_ENABLED=true on all coordinators and agents; see docs/guides/security.md",
         )
     return [record.pin for record in records if record.phase is not AuthorityPhase.RETIRING]

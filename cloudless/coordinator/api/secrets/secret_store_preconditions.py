@@ -11,5 +11,5 @@ def require_encryption(view: View, feature: str) -> None:
     if not view.authorities:
         raise Conflict(
             f"{feature} require TLS: without TLS, the cluster has no key to encrypt stored data",
-            hint="set CLOUDLESS_TLS_ENABLED=true on all coordinators and agents; see docs/reference/security.md",
+            hint="set CLOUDLESS_TLS_ENABLED=true on all coordinators and agents; see docs/guides/security.md",
         )

@@ -151,7 +151,7 @@ def _describe_wait(level: str, blockers: Sequence[str]) -> str:
         f"the data is at feature level {level}, so this coordinator waits until every member runs a version after "
         f"{OLDEST_SUPPORTED_LEVEL}: {', '.join(blockers)}. If the cluster was stopped, start this version on "
         f"those hosts. If it is running, install the previous version here again, and finish the upgrade to "
-        f"{OLDEST_SUPPORTED_LEVEL} first. See docs/reference/older-versions.md"
+        f"{OLDEST_SUPPORTED_LEVEL} first. See docs/guides/upgrade.md"
     )
 
 

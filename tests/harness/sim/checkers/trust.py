@@ -78,7 +78,7 @@ class TrustedToTheEnd(Checker):
     """Checks that no CA is removed while an unexpired certificate that it issued is still in use.
 
     Coordinators sign their own certificates, so they are exempt if they wait to become voters, or have missed the whole
-    phase in which the new CA signs (`docs/reference/security.md`). Short-lived certificates are exempt too. They come
+    phase in which the new CA signs (`docs/guides/security.md`). Short-lived certificates are exempt too. They come
     from a coordinator that has received no updates for most of a certificate lifetime.
     """
 

@@ -197,5 +197,5 @@ def test_an_old_cluster_must_first_reach_the_oldest_supported_level(level, agent
     cluster = running("0.14.0", "0.14.0", "0.14.0")
     (refusal,) = check_upgrade(cluster, UpgradeTarget(version="1.5.0"), {"n1": agent}, level).refusals
     assert reason in refusal
-    assert "docs/reference/older-versions.md" in refusal
+    assert "docs/guides/upgrade.md" in refusal
     assert check_upgrade(cluster, UpgradeTarget(version="0.14.0"), {"n1": agent}, level).allowed
