@@ -1,9 +1,8 @@
 """The output that the manual shows is what the commands print, apart from numbers and IDs.
 
-The project is the Compose file of the backup guide, with BusyBox in place of the application and PostgreSQL.
+The project is a reduced `shop`, with BusyBox in place of the application and PostgreSQL.
 """
 
-import re
 from dataclasses import replace
 
 import pytest
@@ -12,7 +11,7 @@ from tests.docker_engine import IMAGE
 from tests.integration.cluster_spec import Isolation, with_cluster
 from tests.integration.compose_shell import COMPOSE_CLUSTER
 from tests.integration.manual_samples import REQUESTS_GUIDE, check_samples
-from tests.manual.pages import DOCS, MANUAL_PAGES
+from tests.manual.pages import MANUAL_PAGES
 
 pytestmark = [
     pytest.mark.integration,
@@ -21,6 +20,24 @@ pytestmark = [
 ]
 
 
+COMPOSE_FILE = """\
+name: shop
+services:
+  web:
+    build: .
+    restart: unless-stopped
+    expose: [8000]
+    volumes: ["uploads:/app/uploads"]
+  db:
+    image: postgres:17
+    restart: unless-stopped
+    environment:
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD}
+    volumes: ["db-data:/var/lib/postgresql/data"]
+volumes:
+  db-data:
+  uploads:
+"""
 DOCKERFILE = f"FROM {IMAGE}\nSTOPSIGNAL SIGKILL\nCMD httpd -f -p 8000\n"
 
 
@@ -33,7 +50,7 @@ def test_shop_commands_print_what_the_manual_shows(shell, tmp_path, request):
         print(f"$ cloudless {command}\n{outputs[command]}")
         assert result.returncode == 0
 
-    shell.write("compose.yaml", re.search(r"```yaml.*?\n(.*?)```", (DOCS / "guides/backups.md").read_text(), re.S)[1])
+    shell.write("compose.yaml", COMPOSE_FILE)
     shell.write(".env", "POSTGRES_PASSWORD=example\n")
     shell.write("Dockerfile", DOCKERFILE)
     shell.docker("build", "--tag", "postgres:17", str(shell.folder))

@@ -3,6 +3,9 @@
 Docker has no API to suspend a health check, and a check fails immediately in a frozen container. While the shim is
 suspended, Docker instead waits up to 30 seconds for the check to start. Since Docker 23, this wait does not count
 toward the timeout of the check.
+
+Docker still counts one failed check for every 30 seconds of a freeze, and Docker 20.10 one for each of the check's own
+timeouts. This is harmless, because cloudless does not use Docker's health status.
 """
 
 from __future__ import annotations

@@ -20,6 +20,8 @@ Either of two checks excludes the last two kinds:
   a direct write without a visible file descriptor.
 
 Other file systems are never trusted. For example, tmpfs has no writeback, and NFS uses the server's clock.
+
+While the lease is held, a task that opens the file for writing with O_NONBLOCK gets EAGAIN.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 A process that waits for a hung disk does not exit on SIGKILL. It never runs its own code again, but its sockets stay
 open, so their connections are aborted too. The watchdog imports this module, which must not import cloudless.
+
+On a kernel without CONFIG_INET_DIAG_DESTROY, the connections stay silent until their peers give up.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 `adapters.docker.lifecycle.start_gates` explains the design. The watchdog imports this module, which must not import
 cloudless.
+
+The gate has no effect if the agent's container does not share /run/cloudless with its host, or the host has no tmpfs. A
+late container can then open connections until it is killed.
 """
 
 from __future__ import annotations

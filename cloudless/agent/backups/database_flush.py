@@ -2,6 +2,8 @@
 
 The servers are recognized by the names of their processes, so the image and its entrypoint do not matter. A server that
 cannot write its changes never prevents a capture.
+
+Elasticsearch is not flushed. With `index.translog.durability: async`, a backup can lack five seconds of its writes.
 """
 
 from __future__ import annotations

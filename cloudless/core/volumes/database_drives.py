@@ -2,6 +2,9 @@
 
 `drive_fencing` covers the tasks of one workload. Of two workloads, the older one has priority, so that their tasks
 cannot start at the same moment. It still waits while a task of the newer workload may be writing.
+
+The data directory is the image's usual one, `PGDATA`, or an option such as `--datadir`. Configuration files are not
+read, so a directory that is set only there is not protected.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ pytestmark = [
     pytest.mark.skipif(not all(map(shutil.which, ("initdb", "sqlite3"))), reason="needs PostgreSQL and sqlite3"),
 ]
 
-GUIDE = Path(__file__).parents[3] / "docs/reference/backups.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/backups.md"
 IMAGE = "cloudless-test/databases"
 PROGRAMS = Path(shutil.which("initdb") or "").resolve().parent
 ENV = {"PGDATA": "/mnt/db", "PGHOST": "/mnt", "PGUSER": "postgres", "PATH": f"{PROGRAMS}:/usr/bin:/bin"}

@@ -1,4 +1,8 @@
-"""Decide whether the copy of a backup target is complete, and plan the records that follow its new address."""
+"""Decide whether the copy of a backup target is complete, and plan the records that follow its new address.
+
+If the old location is lost, only the cluster's records are compared. They cannot show that the oldest part of a log is
+missing once a part of it has expired. After a forced move, the missing backups are reported as damaged.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 Any node that has received a repository's password can add snapshots. The leader therefore signs the ID of each run,
 together with its start time. The signature needs no stored state, so it also identifies the backups of an interrupted
 run, and those that a restored state does not list.
+
+A compromised node can still falsify a backup that the leader requests from it.
 """
 
 from __future__ import annotations

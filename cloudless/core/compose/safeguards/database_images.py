@@ -17,7 +17,7 @@ from cloudless.core.volumes.database_detection import POSTGRESQL
 from cloudless.core.volumes.database_server_identity import get_image_name
 from cloudless.core.volumes.database_versions import to_database_image
 
-UPGRADE_GUIDE = "docs/guides/upgrade-postgresql.md"
+UPGRADE_GUIDE = "docs/guides/postgresql.md#upgrade-to-a-new-major-version"
 POSTGRESQL_HOME = "/var/lib/postgresql"
 """Contains the default data directory of all official images: `data` up to version 17, and then `MAJOR/docker`."""
 _UPGRADE_COMMAND = "run `cloudless up --upgrade-data`"

@@ -297,7 +297,7 @@ HEALTH = (
         _MONTH,
         "How long to wait before replacing the tasks of an unreachable node. If it is 0, the tasks are replaced "
         "immediately. It also applies if Docker fails on a node, with a minimum of 30 seconds. A value above 0 "
-        "also lets a task start on another node without its [image volume](storage.md#image-volumes).",
+        "also lets a task start on another node without its [image volume](../guides/volumes.md#image-volumes).",
         written=always,
     ),
     Field(

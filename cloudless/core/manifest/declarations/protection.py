@@ -41,7 +41,8 @@ PROTECT = Field(
     "protect",
     "protect",
     Nested(PROTECTION),
-    "Keeps a [standby](standbys.md) of a persistent volume on another node, as in `protect: {failover: auto}`. "
-    "Removing this field does not remove the protection; run `cloudless volume unprotect` afterwards.",
+    "Keeps a [standby](../guides/failover.md) of a persistent volume on another node, as in "
+    "`protect: {failover: auto}`. Removing this field does not remove the protection; run "
+    "`cloudless volume unprotect` afterwards.",
     label="mapping",
 )

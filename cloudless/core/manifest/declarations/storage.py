@@ -108,7 +108,7 @@ _VOLUME = Record(
             Custom(volumes.read_node_path, PATH),
             "The mount point of the network drive that contains `hostPath`. The task can run on any node that mounts "
             "the drive. By default, one task at a time can write to the volume. Set `shared` to let tasks on several "
-            "nodes write to it. See [volumes](storage.md#network-drives).",
+            "nodes write to it. See [volumes](../guides/volumes.md#network-drives).",
             label="absolute path",
         ),
         Field(

@@ -1,4 +1,8 @@
-"""Apply the leader's failover decisions to a dry run."""
+"""Apply the leader's failover decisions to a dry run.
+
+The leader estimates a standby's lag more conservatively, so a predicted failover may not happen if the lag is close to
+its limit. The leader's wait after a loss of the quorum is not predicted.
+"""
 
 from __future__ import annotations
 

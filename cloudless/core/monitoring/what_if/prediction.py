@@ -2,6 +2,8 @@
 
 The steps run in the same order as on the leader, because they compete for the same capacity. Tasks without volumes are
 replaced first, failovers follow after the fence has expired, and tasks with a long `lostAfter` come last.
+
+Active rollouts, moves and restores can change the real outcome, and the leader may choose another suitable node.
 """
 
 from __future__ import annotations

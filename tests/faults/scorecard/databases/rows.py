@@ -64,7 +64,7 @@ DATABASE_ROWS = {
 _SECTION = """
 ### PostgreSQL
 
-These rows use [point-in-time recovery](../../docs/reference/postgresql.md) with an SFTP target and
+These rows use [point-in-time recovery](../../docs/guides/postgresql.md) with an SFTP target and
 [rebuilt images](#real-applications). pgbench sends 50 transactions per second to a published port, and a second client
 records its commits. Each restored copy must start under plain Docker and pass `pg_amcheck`. In `pg-power-cuts`, a
 visitor also requests an HTTPS page that writes to the database, twice per second.

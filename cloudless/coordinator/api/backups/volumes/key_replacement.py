@@ -1,4 +1,8 @@
-"""Test a saved recovery key, and start its replacement. A key is never part of a stored request."""
+"""Test a saved recovery key, and start its replacement. A key is never part of a stored request.
+
+A replacement needs the identity on a coordinator's disk. That does not stop a hostile admin, who can download the
+cluster's keys.
+"""
 
 from __future__ import annotations
 
