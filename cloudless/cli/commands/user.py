@@ -12,6 +12,7 @@ from cloudless.cli.options import confirmation
 from cloudless.cli.options.access_scope import (
     all_namespaces_option,
     confirm_cloned_data,
+    expires_option,
     require_scope,
     share_data_option,
 )
@@ -45,6 +46,7 @@ def user() -> None:
 )
 @all_namespaces_option
 @share_data_option
+@expires_option
 @click.option("--ttl", type=Duration(), default="24h", show_default=True, metavar="DURATION", help="Time to accept.")
 @click.option(
     "--replace",
@@ -60,6 +62,7 @@ def invite(
     namespaces: tuple[str, ...],
     all_namespaces: bool,
     share_data: bool,
+    access_s: int | None,
     ttl: int,
     replace: bool,
 ) -> None:
@@ -85,12 +88,17 @@ def invite(
         if not invitation.keeps_permissions:
             require_scope(role, namespaces, all_namespaces=all_namespaces)
             confirm_cloned_data(client, role, namespaces, share_data=share_data)
-        token = invite_user(client, invitation, ttl)
+        token = invite_user(client, invitation, ttl, access_s)
         command = build_join_command(client, options, role, (name,), "-")
     document = {"name": name, "role": role, "namespaces": list(namespaces), "token": token, "command": command}
     show_result(options, token, document)
     click.echo(f"Invited {name} as {role} for {', '.join(namespaces) or 'all namespaces'}.", err=True)
-    click.echo(f"Next: send {name} the token privately. It is valid for {format_duration(ttl)}.", err=True)
+    if access_s:
+        click.echo(f"The access ends in {format_duration(access_s)}.", err=True)
+    click.echo(
+        f"Next: send {name} the token privately. It is valid for {format_duration(min(ttl, access_s or ttl))}.",
+        err=True,
+    )
     click.echo(f"To sign in, {name} runs `{command}` and enters the token.", err=True)
     if replace:
         scope = [word for namespace in namespaces for word in ("--bind", namespace)]

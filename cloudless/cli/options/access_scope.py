@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.options.confirmation import confirm_plan
+from cloudless.cli.options.durations import Duration
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -19,6 +20,28 @@ share_data_option = click.option(
     "--share-data",
     is_flag=True,
     help="Confirm that an operator may read the volumes that were cloned from projects outside --bind.",
+)
+
+
+def _parse_access_duration(ctx: click.Context, param: click.Parameter, text: str | None) -> int | None:
+    """Return the seconds, 0 for `never`, or None if the option is missing."""
+    if text is None:
+        return None
+    if text == "never":
+        return 0
+    seconds = Duration().convert(text, param, ctx)
+    if seconds <= 0:
+        raise click.BadParameter("must be at least 1s, or `never`")
+    return seconds
+
+
+expires_option = click.option(
+    "--expires",
+    "access_s",
+    metavar="DURATION",
+    callback=_parse_access_duration,
+    help="End the access of a viewer or operator after this time from now, such as 30d, or `never`. By default, an "
+    "existing user keeps the current end, and a new user has none.",
 )
 
 

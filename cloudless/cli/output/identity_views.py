@@ -6,7 +6,7 @@ from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import format_enum, to_plain
-from cloudless.client.operations.identity.users import User
+from cloudless.client.operations.identity.users import ACTIVE, User
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.rpc.v1.identity_pb2 import Authority, EnrolledIdentity, Token
 from cloudless.rpc.v1.objects_pb2 import AuthorityPhase, AuthorityPurpose, EventRecord, IdentityRecord, Role
@@ -43,7 +43,7 @@ TOKENS: Listing[Token] = Listing(
 def _format_state(record: IdentityRecord, valid: str) -> str:
     if record.revoked_at_ms:
         return "revoked"
-    return "expired" if 0 < record.expires_at_ms <= now_ms() else valid
+    return "expired" if 0 < (record.expires_at_ms or record.access_ends_at_ms) <= now_ms() else valid
 
 
 IDENTITIES: Listing[EnrolledIdentity] = Listing(
@@ -64,6 +64,10 @@ IDENTITIES: Listing[EnrolledIdentity] = Listing(
 )
 
 
+def _format_user_state(user: User) -> str:
+    return "expired" if user.state == ACTIVE and 0 < user.access_ends_at_ms <= now_ms() else user.state
+
+
 def _format_invitations(user: User) -> str:
     return format_remaining(max(token.expires_at_ms for token in user.invitations)) if user.invitations else "-"
 
@@ -73,16 +77,18 @@ USERS: Listing[User] = Listing(
     name=lambda user: user.name,
     plain=lambda user: {
         "name": user.name,
-        "state": user.state,
+        "state": _format_user_state(user),
         "role": _format_role(user.role),
         "namespaces": list(user.namespaces),
+        "accessEndsAtMs": user.access_ends_at_ms,
         "invitations": [to_plain(token) for token in user.invitations],
     },
     columns=[
         Column("NAME", lambda user: user.name),
         Column("ROLE", lambda user: _format_role(user.role)),
         Column("NAMESPACES", lambda user: ",".join(user.namespaces) or "(all)"),
-        Column("STATE", lambda user: user.state),
+        Column("STATE", _format_user_state),
+        Column("EXPIRES IN", lambda user: format_remaining(user.access_ends_at_ms) if user.access_ends_at_ms else "-"),
         Column("INVITATION EXPIRES IN", _format_invitations),
     ],
 )

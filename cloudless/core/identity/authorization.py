@@ -2,7 +2,7 @@
 record and the request.
 
 A certificate authenticates a caller only if the identity is enrolled, is not revoked, and uses the key that it enrolled
-with. A CI credential must also not have expired. A call is allowed if all of these conditions hold:
+with. A CI credential or user must also not have expired. A call is allowed if all of these conditions hold:
 
 - The rule for the call allows the caller's role.
 - The request acts only on behalf of the caller, if the rule requires that.
@@ -106,7 +106,7 @@ def authenticate(
 
     If `allow_unenrolled` is set, a coordinator without a record is accepted (see `allows_unenrolled_coordinator`).
     Otherwise the CA key alone is not enough to act as a coordinator, because the holder also needs write access to the
-    store. Without `now_ms`, every CI credential counts as expired.
+    store. Without `now_ms`, every identity that can expire counts as expired.
     """
     if identity.cluster_id != cluster_id:
         return Forbidden(f"identity {identity} does not belong to cluster {cluster_id}", known=False)
@@ -125,6 +125,8 @@ def authenticate(
             "delete the key",
             known=False,
         )
+    if has_expired(record, now_ms):
+        return Forbidden(f"the access of user {identity.name} has expired", "ask an admin to extend it", known=False)
     return Caller(identity.name, record.role, record.namespaces)
 
 
@@ -148,8 +150,8 @@ def authenticate_ci(name: str, record: IdentityRecord | None, key_hash: str, now
 
 
 def has_expired(record: IdentityRecord, now_ms: float) -> bool:
-    """Return whether an identity has expired. Only CI credentials expire."""
-    return 0 < record.expires_at_ms <= now_ms
+    """Return whether an identity has expired. Only CI credentials and users expire."""
+    return 0 < (record.expires_at_ms or record.access_ends_at_ms) <= now_ms
 
 
 def allows_unenrolled_coordinator(view: View | None, rule: Rule | None, now_ms: int) -> bool:

@@ -92,6 +92,7 @@ def plan_enrollment(view: View, request: EnrollmentRequest, now_ms: int) -> Admi
         key_hashes=(request.key_hash,),
         enrolled_at_ms=now_ms,
         enrolled_by=token.record.id,
+        access_ends_at_ms=token.record.access_ends_at_ms,
     )
     change = Change(
         puts=(

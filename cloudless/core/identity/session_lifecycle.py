@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core import keys
+from cloudless.core.identity.access_expiry import require_unexpired
 from cloudless.core.identity.sessions import (
     depends_on_parent,
     find_by_token,
@@ -36,7 +37,8 @@ CLEANUP_BATCH_SIZE = 30
 
 
 def build_session(view: View, user: IdentityRecord, token: str, now_ms: int, ttl_s: int) -> ConsoleSession:
-    """Raises Conflict if the console is not published."""
+    """Raises Conflict if the console is not published, and Denied if the user's access has expired."""
+    require_unexpired(user, now_ms)
     published_at_ms = find_publication_ms(view)
     if published_at_ms is None:
         raise Conflict(

@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 
-from cloudless.core.identity.authorization import Caller
+from cloudless.core.identity.authorization import Caller, has_expired
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.model import ConsoleSession, IdentityRecord, OidcProvider, PublishedConsole, Role
 from cloudless.core.state.cluster_view import View, find_record, list_records
@@ -53,7 +53,7 @@ def list_sessions(view: View) -> list[ConsoleSession]:
 
 def is_valid(view: View, session: ConsoleSession, now_ms: int) -> bool:
     user = find_user(view, session.user)
-    if user is None or user.enrolled_at_ms != session.user_enrolled_at_ms:
+    if user is None or user.enrolled_at_ms != session.user_enrolled_at_ms or has_expired(user, now_ms):
         return False
     if now_ms >= session.expires_at_ms or session.published_at_ms != find_publication_ms(view):
         return False

@@ -20,6 +20,7 @@ from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state.cluster_view import View
+from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.errors import AlreadyExists, Conflict, FieldViolation, InvalidSpec, NotFound
 
 CONSOLE_USERS_MAX = 1_000
@@ -28,17 +29,19 @@ _KIND = IdentityKind.PERSON.value
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A role, and the sorted namespaces to which it is restricted."""
+    """A role, the sorted namespaces to which it is restricted, and its end if it expires."""
 
     role: Role
     namespaces: tuple[str, ...] = ()
+    ends_at_ms: int = 0
 
     @classmethod
     def of(cls, user: IdentityRecord) -> Grant:
-        return cls(user.role, tuple(sorted(user.namespaces)))
+        return cls(user.role, tuple(sorted(user.namespaces)), user.access_ends_at_ms)
 
     def __str__(self) -> str:
-        return f"{self.role.value.lower()} with access to {', '.join(self.namespaces) or 'all namespaces'}"
+        until = f" until {format_backup_time(self.ends_at_ms)}" if self.ends_at_ms else ""
+        return f"{self.role.value.lower()} with access to {', '.join(self.namespaces) or 'all namespaces'}{until}"
 
 
 def parse_grant(name: str, role: Role | None, namespaces: Sequence[str]) -> Grant | None:
@@ -97,6 +100,7 @@ def plan_user(view: View, name: str, grant: Grant, creator: str, now_ms: int) ->
         enrolled_at_ms=now_ms,
         enrolled_by=creator,
         console_only=True,
+        access_ends_at_ms=grant.ends_at_ms,
     )
     return user, merge_changes(_plan_put(view, user), *_plan_token_revocations(view, name, now_ms))
 
@@ -106,7 +110,8 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
     user = get_user(view, name)
     if Grant.of(user) == grant:
         return None
-    change = _plan_put(view, replace(user, role=grant.role, namespaces=grant.namespaces))
+    changed = replace(user, role=grant.role, namespaces=grant.namespaces, access_ends_at_ms=grant.ends_at_ms)
+    change = _plan_put(view, changed)
     if grant.role is Role.ADMIN:
         return merge_changes(change, plan_invitation_deletion(view, name, now_ms))
     if user.role is not Role.ADMIN:

@@ -99,7 +99,7 @@ class TokenRecord(Record):
     `secret_hash` is the hexadecimal SHA-256 hash of the ID and the secret. `names` restricts the names that can enroll
     to exact IDs or to prefixes that end in `*`. If it is empty, any name can enroll. `namespaces` is copied to a user's
     identity, and an empty tuple means all namespaces. `pin` identifies the CA that the token string refers to.
-    `session_id` is the console session that created the token, if any.
+    `session_id` is the console session that created the token, if any. `access_ends_at_ms` is copied to the identity.
     """
 
     id: str
@@ -116,6 +116,7 @@ class TokenRecord(Record):
     pin: str = ""
     description: str = ""
     session_id: str = ""
+    access_ends_at_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,7 +127,8 @@ class IdentityRecord(Record):
     `enrolled_by` is the ID of the join token, or the identity that approved the enrollment. `namespaces` restricts a
     user to these namespaces, and an empty tuple means all namespaces. `cluster_keys` lists the names of the cluster
     keys that a coordinator reports to have. `expires_at_ms` and `last_used_at_ms` are set only for CI credentials.
-    A `console_only` user has no key, and can sign in only to the published console.
+    A `console_only` user has no key, and can sign in only to the published console. `access_ends_at_ms` is set
+    only for a user whose access expires.
     """
 
     name: str
@@ -142,10 +144,11 @@ class IdentityRecord(Record):
     last_used_at_ms: int = 0
     console_only: bool = False
     previews_max: int = 0
+    access_ends_at_ms: int = 0
 
     @property
     def kind_name(self) -> str:
-        """The type of the identity in its key. CI credentials have user roles, but are the only type that expires."""
+        """The type of the identity in its key. CI credentials have user roles, but only they have `expires_at_ms`."""
         if self.expires_at_ms:
             return "ci"
         return self.role.name.lower() if self.role in (Role.COORDINATOR, Role.AGENT) else "person"

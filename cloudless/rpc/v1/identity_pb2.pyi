@@ -515,12 +515,17 @@ class CreateTokenRequest(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
+    ACCESS_S_FIELD_NUMBER: _builtins.int
     role: _objects_pb2.Role.ValueType
     ttl_s: _builtins.int
     """The token's lifetime in seconds, up to 30 days. 0 selects the default of one hour."""
     uses: _builtins.int
     """The number of times that the token can be used. 0 selects the default of 1."""
     description: _builtins.str
+    access_s: _builtins.int
+    """How many seconds from now the access of a viewer or operator ends, or 0 for no end. If unset, an existing user
+    keeps the current end. Coordinators below feature level 0.15 do not support it.
+    """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -541,12 +546,15 @@ class CreateTokenRequest(_message.Message):
         names: _abc.Iterable[_builtins.str] | None = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         description: _builtins.str = ...,
+        access_s: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "names", b"names", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s", "uses", b"uses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "description", b"description", "names", b"names", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s", "uses", b"uses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__access_s: _TypeAlias = _typing.Literal["access_s"]  # noqa: Y015
+    _WhichOneofArgType__access_s: _TypeAlias = _typing.Literal["_access_s", b"_access_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__access_s) -> _WhichOneofReturnType__access_s | None: ...
 
 Global___CreateTokenRequest: _TypeAlias = CreateTokenRequest  # noqa: Y015
 
@@ -597,6 +605,7 @@ class Token(_message.Message):
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    ACCESS_ENDS_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _objects_pb2.Role.ValueType
     uses_total: _builtins.int
@@ -611,6 +620,8 @@ class Token(_message.Message):
     issues certificates).
     """
     revision: _builtins.int
+    access_ends_at_ms: _builtins.int
+    """When the access of the user who enrolls ends, or 0 if it has no end."""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -631,10 +642,11 @@ class Token(_message.Message):
         description: _builtins.str = ...,
         state: _builtins.str = ...,
         revision: _builtins.int = ...,
+        access_ends_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "revision", b"revision", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "state", b"state", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_ends_at_ms", b"access_ends_at_ms", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "revision", b"revision", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "state", b"state", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

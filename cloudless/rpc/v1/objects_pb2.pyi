@@ -6930,6 +6930,7 @@ class TokenRecord(_message.Message):
     PIN_FIELD_NUMBER: _builtins.int
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     SESSION_ID_FIELD_NUMBER: _builtins.int
+    ACCESS_ENDS_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     secret_hash: _builtins.str
     """The hex-encoded SHA-256 of the secret. The secret itself is never stored."""
@@ -6944,6 +6945,8 @@ class TokenRecord(_message.Message):
     description: _builtins.str
     session_id: _builtins.str
     """The console session that created the token, if any."""
+    access_ends_at_ms: _builtins.int
+    """When the access of the user who enrolls ends, or 0 if it has no end."""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6965,10 +6968,11 @@ class TokenRecord(_message.Message):
         pin: _builtins.str = ...,
         description: _builtins.str = ...,
         session_id: _builtins.str = ...,
+        access_ends_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "pin", b"pin", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "secret_hash", b"secret_hash", "session_id", b"session_id", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_ends_at_ms", b"access_ends_at_ms", "created_at_ms", b"created_at_ms", "created_by", b"created_by", "description", b"description", "expires_at_ms", b"expires_at_ms", "id", b"id", "names", b"names", "namespaces", b"namespaces", "pin", b"pin", "revoked_at_ms", b"revoked_at_ms", "role", b"role", "secret_hash", b"secret_hash", "session_id", b"session_id", "uses_left", b"uses_left", "uses_total", b"uses_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6991,6 +6995,7 @@ class IdentityRecord(_message.Message):
     LAST_USED_AT_MS_FIELD_NUMBER: _builtins.int
     CONSOLE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEWS_MAX_FIELD_NUMBER: _builtins.int
+    ACCESS_ENDS_AT_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: Global___Role.ValueType
     enrolled_at_ms: _builtins.int
@@ -7005,6 +7010,8 @@ class IdentityRecord(_message.Message):
     """True for a user who has no certificate and can sign in only to the published console."""
     previews_max: _builtins.int
     """CI credentials only: the number of previews that the credential may have at a time, or 0 for no limit."""
+    access_ends_at_ms: _builtins.int
+    """Users only: when the access ends, or 0 if it has no end."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -7031,10 +7038,11 @@ class IdentityRecord(_message.Message):
         last_used_at_ms: _builtins.int = ...,
         console_only: _builtins.bool = ...,
         previews_max: _builtins.int = ...,
+        access_ends_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_keys", b"cluster_keys", "console_only", b"console_only", "enrolled_at_ms", b"enrolled_at_ms", "enrolled_by", b"enrolled_by", "expires_at_ms", b"expires_at_ms", "key_hashes", b"key_hashes", "last_used_at_ms", b"last_used_at_ms", "name", b"name", "namespaces", b"namespaces", "previews_max", b"previews_max", "revoked_at_ms", b"revoked_at_ms", "revoked_reason", b"revoked_reason", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_ends_at_ms", b"access_ends_at_ms", "cluster_keys", b"cluster_keys", "console_only", b"console_only", "enrolled_at_ms", b"enrolled_at_ms", "enrolled_by", b"enrolled_by", "expires_at_ms", b"expires_at_ms", "key_hashes", b"key_hashes", "last_used_at_ms", b"last_used_at_ms", "name", b"name", "namespaces", b"namespaces", "previews_max", b"previews_max", "revoked_at_ms", b"revoked_at_ms", "revoked_reason", b"revoked_reason", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/sign_in.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xb4\x01\n\x17\x43reateSignInLinkRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04role\x18\x03 \x01(\x0e\x32\x16.cloudless.rpc.v1.Role\x12\x12\n\nnamespaces\x18\x04 \x03(\t\x12\r\n\x05ttl_s\x18\x05 \x01(\x03\x12\x11\n\tif_absent\x18\x06 \x01(\x08\"\xa4\x01\n\x18\x43reateSignInLinkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x05 \x01(\x03\x12\x18\n\x10session_limit_ms\x18\x06 \x01(\x03\"\xc7\x01\n\x12\x43onsoleSessionInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0f\n\x07pending\x18\x04 \x01(\x08\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x12\n\ncreated_by\x18\x07 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x08 \x01(\x03\x12\x0f\n\x07\x61\x64\x64ress\x18\t \x01(\t\x12\x12\n\nuser_agent\x18\n \x01(\t\"B\n\x13ListSessionsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\x80\x01\n\x14ListSessionsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x36\n\x08sessions\x18\x02 \x03(\x0b\x32$.cloudless.rpc.v1.ConsoleSessionInfo\"S\n\x14RevokeSessionRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\n\n\x02id\x18\x02 \x01(\t\"I\n\x15RevokeSessionResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"\x9f\x01\n\x10GrantRoleRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04role\x18\x03 \x01(\x0e\x32\x16.cloudless.rpc.v1.Role\x12\x12\n\nnamespaces\x18\x04 \x03(\t\x12\x12\n\naccount_id\x18\x05 \x01(\t\"E\n\x11GrantRoleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"F\n\x17ListOidcAccountsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"}\n\x18ListOidcAccountsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x08\x61\x63\x63ounts\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.OidcAccount\"W\n\x18\x44\x65leteOidcAccountRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\n\n\x02id\x18\x02 \x01(\t\"M\n\x19\x44\x65leteOidcAccountResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"E\n\x16GetOidcProviderRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xb1\x01\n\x17GetOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\tclient_id\x18\x03 \x01(\t\x12\x19\n\x11has_client_secret\x18\x04 \x01(\x08\x12\x14\n\x0credirect_uri\x18\x05 \x01(\t\x12\x10\n\x08revision\x18\x06 \x01(\x03\"\x83\x01\n\x16SetOidcProviderRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\tclient_id\x18\x03 \x01(\t\x12\x15\n\rclient_secret\x18\x04 \x01(\t\"K\n\x17SetOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"L\n\x19\x44\x65leteOidcProviderRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\"N\n\x1a\x44\x65leteOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader2\xab\x07\n\rSignInService\x12i\n\x10\x43reateSignInLink\x12).cloudless.rpc.v1.CreateSignInLinkRequest\x1a*.cloudless.rpc.v1.CreateSignInLinkResponse\x12]\n\x0cListSessions\x12%.cloudless.rpc.v1.ListSessionsRequest\x1a&.cloudless.rpc.v1.ListSessionsResponse\x12`\n\rRevokeSession\x12&.cloudless.rpc.v1.RevokeSessionRequest\x1a\'.cloudless.rpc.v1.RevokeSessionResponse\x12T\n\tGrantRole\x12\".cloudless.rpc.v1.GrantRoleRequest\x1a#.cloudless.rpc.v1.GrantRoleResponse\x12i\n\x10ListOidcAccounts\x12).cloudless.rpc.v1.ListOidcAccountsRequest\x1a*.cloudless.rpc.v1.ListOidcAccountsResponse\x12l\n\x11\x44\x65leteOidcAccount\x12*.cloudless.rpc.v1.DeleteOidcAccountRequest\x1a+.cloudless.rpc.v1.DeleteOidcAccountResponse\x12\x66\n\x0fGetOidcProvider\x12(.cloudless.rpc.v1.GetOidcProviderRequest\x1a).cloudless.rpc.v1.GetOidcProviderResponse\x12\x66\n\x0fSetOidcProvider\x12(.cloudless.rpc.v1.SetOidcProviderRequest\x1a).cloudless.rpc.v1.SetOidcProviderResponse\x12o\n\x12\x44\x65leteOidcProvider\x12+.cloudless.rpc.v1.DeleteOidcProviderRequest\x1a,.cloudless.rpc.v1.DeleteOidcProviderResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/sign_in.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"\xd9\x01\n\x17\x43reateSignInLinkRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04role\x18\x03 \x01(\x0e\x32\x16.cloudless.rpc.v1.Role\x12\x12\n\nnamespaces\x18\x04 \x03(\t\x12\r\n\x05ttl_s\x18\x05 \x01(\x03\x12\x11\n\tif_absent\x18\x06 \x01(\x08\x12\x16\n\x08\x61\x63\x63\x65ss_s\x18\xdc\x0b \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_access_s\"\xa4\x01\n\x18\x43reateSignInLinkResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x05 \x01(\x03\x12\x18\n\x10session_limit_ms\x18\x06 \x01(\x03\"\xc7\x01\n\x12\x43onsoleSessionInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0f\n\x07pending\x18\x04 \x01(\x08\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x12\n\ncreated_by\x18\x07 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x08 \x01(\x03\x12\x0f\n\x07\x61\x64\x64ress\x18\t \x01(\t\x12\x12\n\nuser_agent\x18\n \x01(\t\"B\n\x13ListSessionsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\x80\x01\n\x14ListSessionsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x36\n\x08sessions\x18\x02 \x03(\x0b\x32$.cloudless.rpc.v1.ConsoleSessionInfo\"S\n\x14RevokeSessionRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\n\n\x02id\x18\x02 \x01(\t\"I\n\x15RevokeSessionResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"\xc4\x01\n\x10GrantRoleRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04role\x18\x03 \x01(\x0e\x32\x16.cloudless.rpc.v1.Role\x12\x12\n\nnamespaces\x18\x04 \x03(\t\x12\x12\n\naccount_id\x18\x05 \x01(\t\x12\x16\n\x08\x61\x63\x63\x65ss_s\x18\xdc\x0b \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_access_s\"E\n\x11GrantRoleResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"F\n\x17ListOidcAccountsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"}\n\x18ListOidcAccountsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12/\n\x08\x61\x63\x63ounts\x18\x02 \x03(\x0b\x32\x1d.cloudless.rpc.v1.OidcAccount\"W\n\x18\x44\x65leteOidcAccountRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\n\n\x02id\x18\x02 \x01(\t\"M\n\x19\x44\x65leteOidcAccountResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"E\n\x16GetOidcProviderRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\"\xb1\x01\n\x17GetOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\tclient_id\x18\x03 \x01(\t\x12\x19\n\x11has_client_secret\x18\x04 \x01(\x08\x12\x14\n\x0credirect_uri\x18\x05 \x01(\t\x12\x10\n\x08revision\x18\x06 \x01(\x03\"\x83\x01\n\x16SetOidcProviderRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x11\n\tclient_id\x18\x03 \x01(\t\x12\x15\n\rclient_secret\x18\x04 \x01(\t\"K\n\x17SetOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\"L\n\x19\x44\x65leteOidcProviderRequest\x12/\n\x07options\x18\x01 \x01(\x0b\x32\x1e.cloudless.rpc.v1.WriteOptions\"N\n\x1a\x44\x65leteOidcProviderResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader2\xab\x07\n\rSignInService\x12i\n\x10\x43reateSignInLink\x12).cloudless.rpc.v1.CreateSignInLinkRequest\x1a*.cloudless.rpc.v1.CreateSignInLinkResponse\x12]\n\x0cListSessions\x12%.cloudless.rpc.v1.ListSessionsRequest\x1a&.cloudless.rpc.v1.ListSessionsResponse\x12`\n\rRevokeSession\x12&.cloudless.rpc.v1.RevokeSessionRequest\x1a\'.cloudless.rpc.v1.RevokeSessionResponse\x12T\n\tGrantRole\x12\".cloudless.rpc.v1.GrantRoleRequest\x1a#.cloudless.rpc.v1.GrantRoleResponse\x12i\n\x10ListOidcAccounts\x12).cloudless.rpc.v1.ListOidcAccountsRequest\x1a*.cloudless.rpc.v1.ListOidcAccountsResponse\x12l\n\x11\x44\x65leteOidcAccount\x12*.cloudless.rpc.v1.DeleteOidcAccountRequest\x1a+.cloudless.rpc.v1.DeleteOidcAccountResponse\x12\x66\n\x0fGetOidcProvider\x12(.cloudless.rpc.v1.GetOidcProviderRequest\x1a).cloudless.rpc.v1.GetOidcProviderResponse\x12\x66\n\x0fSetOidcProvider\x12(.cloudless.rpc.v1.SetOidcProviderRequest\x1a).cloudless.rpc.v1.SetOidcProviderResponse\x12o\n\x12\x44\x65leteOidcProvider\x12+.cloudless.rpc.v1.DeleteOidcProviderRequest\x1a,.cloudless.rpc.v1.DeleteOidcProviderResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,43 +34,43 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.rpc.v1.sign_in_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CREATESIGNINLINKREQUEST']._serialized_start=116
-  _globals['_CREATESIGNINLINKREQUEST']._serialized_end=296
-  _globals['_CREATESIGNINLINKRESPONSE']._serialized_start=299
-  _globals['_CREATESIGNINLINKRESPONSE']._serialized_end=463
-  _globals['_CONSOLESESSIONINFO']._serialized_start=466
-  _globals['_CONSOLESESSIONINFO']._serialized_end=665
-  _globals['_LISTSESSIONSREQUEST']._serialized_start=667
-  _globals['_LISTSESSIONSREQUEST']._serialized_end=733
-  _globals['_LISTSESSIONSRESPONSE']._serialized_start=736
-  _globals['_LISTSESSIONSRESPONSE']._serialized_end=864
-  _globals['_REVOKESESSIONREQUEST']._serialized_start=866
-  _globals['_REVOKESESSIONREQUEST']._serialized_end=949
-  _globals['_REVOKESESSIONRESPONSE']._serialized_start=951
-  _globals['_REVOKESESSIONRESPONSE']._serialized_end=1024
-  _globals['_GRANTROLEREQUEST']._serialized_start=1027
-  _globals['_GRANTROLEREQUEST']._serialized_end=1186
-  _globals['_GRANTROLERESPONSE']._serialized_start=1188
-  _globals['_GRANTROLERESPONSE']._serialized_end=1257
-  _globals['_LISTOIDCACCOUNTSREQUEST']._serialized_start=1259
-  _globals['_LISTOIDCACCOUNTSREQUEST']._serialized_end=1329
-  _globals['_LISTOIDCACCOUNTSRESPONSE']._serialized_start=1331
-  _globals['_LISTOIDCACCOUNTSRESPONSE']._serialized_end=1456
-  _globals['_DELETEOIDCACCOUNTREQUEST']._serialized_start=1458
-  _globals['_DELETEOIDCACCOUNTREQUEST']._serialized_end=1545
-  _globals['_DELETEOIDCACCOUNTRESPONSE']._serialized_start=1547
-  _globals['_DELETEOIDCACCOUNTRESPONSE']._serialized_end=1624
-  _globals['_GETOIDCPROVIDERREQUEST']._serialized_start=1626
-  _globals['_GETOIDCPROVIDERREQUEST']._serialized_end=1695
-  _globals['_GETOIDCPROVIDERRESPONSE']._serialized_start=1698
-  _globals['_GETOIDCPROVIDERRESPONSE']._serialized_end=1875
-  _globals['_SETOIDCPROVIDERREQUEST']._serialized_start=1878
-  _globals['_SETOIDCPROVIDERREQUEST']._serialized_end=2009
-  _globals['_SETOIDCPROVIDERRESPONSE']._serialized_start=2011
-  _globals['_SETOIDCPROVIDERRESPONSE']._serialized_end=2086
-  _globals['_DELETEOIDCPROVIDERREQUEST']._serialized_start=2088
-  _globals['_DELETEOIDCPROVIDERREQUEST']._serialized_end=2164
-  _globals['_DELETEOIDCPROVIDERRESPONSE']._serialized_start=2166
-  _globals['_DELETEOIDCPROVIDERRESPONSE']._serialized_end=2244
-  _globals['_SIGNINSERVICE']._serialized_start=2247
-  _globals['_SIGNINSERVICE']._serialized_end=3186
+  _globals['_CREATESIGNINLINKREQUEST']._serialized_end=333
+  _globals['_CREATESIGNINLINKRESPONSE']._serialized_start=336
+  _globals['_CREATESIGNINLINKRESPONSE']._serialized_end=500
+  _globals['_CONSOLESESSIONINFO']._serialized_start=503
+  _globals['_CONSOLESESSIONINFO']._serialized_end=702
+  _globals['_LISTSESSIONSREQUEST']._serialized_start=704
+  _globals['_LISTSESSIONSREQUEST']._serialized_end=770
+  _globals['_LISTSESSIONSRESPONSE']._serialized_start=773
+  _globals['_LISTSESSIONSRESPONSE']._serialized_end=901
+  _globals['_REVOKESESSIONREQUEST']._serialized_start=903
+  _globals['_REVOKESESSIONREQUEST']._serialized_end=986
+  _globals['_REVOKESESSIONRESPONSE']._serialized_start=988
+  _globals['_REVOKESESSIONRESPONSE']._serialized_end=1061
+  _globals['_GRANTROLEREQUEST']._serialized_start=1064
+  _globals['_GRANTROLEREQUEST']._serialized_end=1260
+  _globals['_GRANTROLERESPONSE']._serialized_start=1262
+  _globals['_GRANTROLERESPONSE']._serialized_end=1331
+  _globals['_LISTOIDCACCOUNTSREQUEST']._serialized_start=1333
+  _globals['_LISTOIDCACCOUNTSREQUEST']._serialized_end=1403
+  _globals['_LISTOIDCACCOUNTSRESPONSE']._serialized_start=1405
+  _globals['_LISTOIDCACCOUNTSRESPONSE']._serialized_end=1530
+  _globals['_DELETEOIDCACCOUNTREQUEST']._serialized_start=1532
+  _globals['_DELETEOIDCACCOUNTREQUEST']._serialized_end=1619
+  _globals['_DELETEOIDCACCOUNTRESPONSE']._serialized_start=1621
+  _globals['_DELETEOIDCACCOUNTRESPONSE']._serialized_end=1698
+  _globals['_GETOIDCPROVIDERREQUEST']._serialized_start=1700
+  _globals['_GETOIDCPROVIDERREQUEST']._serialized_end=1769
+  _globals['_GETOIDCPROVIDERRESPONSE']._serialized_start=1772
+  _globals['_GETOIDCPROVIDERRESPONSE']._serialized_end=1949
+  _globals['_SETOIDCPROVIDERREQUEST']._serialized_start=1952
+  _globals['_SETOIDCPROVIDERREQUEST']._serialized_end=2083
+  _globals['_SETOIDCPROVIDERRESPONSE']._serialized_start=2085
+  _globals['_SETOIDCPROVIDERRESPONSE']._serialized_end=2160
+  _globals['_DELETEOIDCPROVIDERREQUEST']._serialized_start=2162
+  _globals['_DELETEOIDCPROVIDERREQUEST']._serialized_end=2238
+  _globals['_DELETEOIDCPROVIDERRESPONSE']._serialized_start=2240
+  _globals['_DELETEOIDCPROVIDERRESPONSE']._serialized_end=2318
+  _globals['_SIGNINSERVICE']._serialized_start=2321
+  _globals['_SIGNINSERVICE']._serialized_end=3260
 # @@protoc_insertion_point(module_scope)

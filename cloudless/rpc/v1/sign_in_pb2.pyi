@@ -30,6 +30,7 @@ class CreateSignInLinkRequest(_message.Message):
     NAMESPACES_FIELD_NUMBER: _builtins.int
     TTL_S_FIELD_NUMBER: _builtins.int
     IF_ABSENT_FIELD_NUMBER: _builtins.int
+    ACCESS_S_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The user who signs in with the link. If empty, the link is for the caller."""
     role: _objects_pb2.Role.ValueType
@@ -38,6 +39,10 @@ class CreateSignInLinkRequest(_message.Message):
     """How long the link can be used, in seconds, up to 7 days. 0 selects the default of one hour."""
     if_absent: _builtins.bool
     """Reject the request if the user already exists, even with the same role and namespaces."""
+    access_s: _builtins.int
+    """How many seconds from now the access of a viewer or operator ends, or 0 for no end. If unset, an existing user
+    keeps the current end. Coordinators below feature level 0.15 do not support it.
+    """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
     @_builtins.property
@@ -53,12 +58,15 @@ class CreateSignInLinkRequest(_message.Message):
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         ttl_s: _builtins.int = ...,
         if_absent: _builtins.bool = ...,
+        access_s: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["if_absent", b"if_absent", "name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "if_absent", b"if_absent", "name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role", "ttl_s", b"ttl_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__access_s: _TypeAlias = _typing.Literal["access_s"]  # noqa: Y015
+    _WhichOneofArgType__access_s: _TypeAlias = _typing.Literal["_access_s", b"_access_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__access_s) -> _WhichOneofReturnType__access_s | None: ...
 
 Global___CreateSignInLinkRequest: _TypeAlias = CreateSignInLinkRequest  # noqa: Y015
 
@@ -246,6 +254,7 @@ class GrantRoleRequest(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     ACCOUNT_ID_FIELD_NUMBER: _builtins.int
+    ACCESS_S_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the user."""
     role: _objects_pb2.Role.ValueType
@@ -253,6 +262,10 @@ class GrantRoleRequest(_message.Message):
     account_id: _builtins.str
     """The ID of an OIDC account that signs in as this user from now on. With a role, the user must be new. Without a
     role, the user must exist and keeps the current role.
+    """
+    access_s: _builtins.int
+    """How many seconds from now the access of a viewer or operator ends, or 0 for no end. If unset, an existing user
+    keeps the current end. Coordinators below feature level 0.15 do not support it.
     """
     @_builtins.property
     def options(self) -> _common_pb2.WriteOptions: ...
@@ -268,12 +281,15 @@ class GrantRoleRequest(_message.Message):
         role: _objects_pb2.Role.ValueType = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         account_id: _builtins.str = ...,
+        access_s: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_s", b"_access_s", "access_s", b"access_s", "account_id", b"account_id", "name", b"name", "namespaces", b"namespaces", "options", b"options", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__access_s: _TypeAlias = _typing.Literal["access_s"]  # noqa: Y015
+    _WhichOneofArgType__access_s: _TypeAlias = _typing.Literal["_access_s", b"_access_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__access_s) -> _WhichOneofReturnType__access_s | None: ...
 
 Global___GrantRoleRequest: _TypeAlias = GrantRoleRequest  # noqa: Y015
 

@@ -1,5 +1,7 @@
 // The dialogs with which an admin adds users, changes their roles and removes them.
 
+import { get } from "../api.js";
+import { moment } from "../format.js";
 import { rejection } from "../operations/requests.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
 import { askForLink, askToSend } from "./forms.js";
@@ -9,6 +11,8 @@ const ROLES = [
   ["ROLE_OPERATOR", "Operator: can also deploy and change them"],
   ["ROLE_ADMIN", "Admin: has full access"],
 ];
+const DAY_S = 86_400;
+const DURATIONS = [1, 7, 30, 90, 365].map((days) => [`${days * DAY_S}`, `In ${days} ${days === 1 ? "day" : "days"}`]);
 const NAME_FIELD = {
   name: "name", label: "User name", maxlength: 63, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?",
   hint: "Use lowercase letters, digits, dots and hyphens. Events show this name.",
@@ -23,25 +27,51 @@ export function describeAccount({ email, emailVerified, subject }) {
   return emailVerified ? email : `${email} (unverified)`;
 }
 
-function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [] } = {}) {
+export function describeExpiry({ accessEndsAtMs }) {
+  if (!Number(accessEndsAtMs)) return "Never";
+  return Number(accessEndsAtMs) > Date.now() ? moment(accessEndsAtMs) : "Expired";
+}
+
+function buildExpiryField(accessEndsAtMs) {
+  const current = Number(accessEndsAtMs) > Date.now() ? [["keep", `On ${moment(accessEndsAtMs)}`]] : [];
+  const options = [...current, ...DURATIONS, ["0", "Never"]];
+  const value = Number(accessEndsAtMs) ? options[0][0] : "0";
+  return { name: "expiry", label: "Access expires", type: "select", options, value };
+}
+
+// Coordinators of an older release would ignore the duration.
+async function toAccessS(expiry) {
+  if (expiry === "keep") return undefined;
+  if (expiry === "0") return expiry;
+  const { featureLevel } = await get("/v1/cluster/status");
+  if (featureLevel.localeCompare("0.15", "en", { numeric: true }) < 0) {
+    throw rejection("Access can expire only after the cluster's upgrade to 0.15 has been finished.");
+  }
+  return expiry;
+}
+
+function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessEndsAtMs } = {}) {
   return [
     { name: "role", label: "Role", type: "select", options: ROLES, value: role },
     {
       name: "namespaces", label: "Projects", required: false, value: namespaces.join(", "),
       hint: "Separate names with commas, or enter * for all projects. Leave this field empty for an admin.",
     },
+    buildExpiryField(accessEndsAtMs),
     SHARE_DATA_FIELD,
   ];
 }
 
-async function toGrant({ role, namespaces: text, shareData }) {
-  if (text.trim() === "*") return { role, namespaces: [] };
+async function toGrant({ role, namespaces: text, expiry, shareData }) {
+  if (role === "ROLE_ADMIN" && expiry !== "0") throw rejection("An admin's access cannot expire. Select Never.");
+  const accessS = await toAccessS(expiry);
+  if (text.trim() === "*") return { role, namespaces: [], accessS };
   const namespaces = text.split(/[\s,]+/).filter(Boolean);
   if (!namespaces.length && role !== "ROLE_ADMIN") {
     throw rejection("Enter the projects in which this role applies, or * for all projects.");
   }
   await confirmClonedData({ role, namespaces }, shareData);
-  return { role, namespaces };
+  return { role, namespaces, accessS };
 }
 
 function userPath(name) {

@@ -46,6 +46,7 @@ export function usersTab({ store }) {
       { title: "Name", cell: ({ record: { name } }) => [h("strong", {}, name), name === store.me.name && " (you)"] },
       { title: "Role", cell: ({ record }) => dialogs.describeAccess(record) },
       { title: "Access", cell: ({ record }) => (record.consoleOnly ? "Console" : "Console and CLI") },
+      { title: "Expires", cell: ({ record }) => dialogs.describeExpiry(record) },
       { title: "Added", cell: ({ record }) => timeAgo(record.enrolledAtMs) },
       { title: "Actions", kind: "controls", cell: buildActions },
     ];

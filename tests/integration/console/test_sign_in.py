@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -105,7 +106,16 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
     preview.get_by_text("has already been used").wait_for()
 
     press(admin, "Change role of bob")
+    admin.get_by_label("Projects", exact=True).fill("*")
+    admin.get_by_label("Access expires").select_option(label="In 30 days")
+    confirm(admin, "Change role")
+    admin.get_by_role("row", name="bob").filter(has_not_text="Never").wait_for()
+    (end_ms,) = (user["accessEndsAtMs"] for user in published.read_json("user list") if user["name"] == "bob")
+    assert round((end_ms / 1000 - time.time()) / 86_400) == 30
+
+    press(admin, "Change role of bob")
     admin.get_by_label("Role", exact=True).select_option("ROLE_ADMIN")
+    admin.get_by_label("Access expires").select_option(label="Never")
     confirm(admin, "Change role")
     wait_for_user(bob, "bob (admin)")
     go(bob, "settings/users")

@@ -7,6 +7,7 @@ import click
 from cloudless.cli.options.access_scope import (
     all_namespaces_option,
     confirm_cloned_data,
+    expires_option,
     require_scope,
     share_data_option,
 )
@@ -28,6 +29,7 @@ from cloudless.cli.options.unsupported_options import rejects_namespace
 )
 @all_namespaces_option
 @share_data_option
+@expires_option
 @click.option(
     "--account",
     default="",
@@ -36,7 +38,13 @@ from cloudless.cli.options.unsupported_options import rejects_namespace
 )
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
 def grant(
-    name: str, role: str | None, namespaces: tuple[str, ...], all_namespaces: bool, share_data: bool, account: str
+    name: str,
+    role: str | None,
+    namespaces: tuple[str, ...],
+    all_namespaces: bool,
+    share_data: bool,
+    access_s: int | None,
+    account: str,
 ) -> None:
     """Change the role of a user, or grant a role to an OIDC account.
 
@@ -54,5 +62,5 @@ def grant(
     require_scope(role, namespaces, all_namespaces=all_namespaces)
     with current().client() as client:
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
-        grant_role(client, name, role, namespaces, account.removeprefix("account/"))
+        grant_role(client, name, role, namespaces, account.removeprefix("account/"), access_s)
     show_done(current(), "person", name, "configured")

@@ -7,6 +7,7 @@ import click
 from cloudless.cli.options.access_scope import (
     all_namespaces_option,
     confirm_cloned_data,
+    expires_option,
     require_scope,
     share_data_option,
 )
@@ -29,6 +30,7 @@ from cloudless.cli.options.unsupported_options import no_names, rejects_namespac
 )
 @all_namespaces_option
 @share_data_option
+@expires_option
 @click.option(
     "--ttl",
     type=Duration(),
@@ -40,7 +42,13 @@ from cloudless.cli.options.unsupported_options import no_names, rejects_namespac
 @no_names
 @rejects_namespace("use --bind NAMESPACE to restrict a user to a namespace.")
 def link(
-    name: str, role: str | None, namespaces: tuple[str, ...], all_namespaces: bool, share_data: bool, ttl: int
+    name: str,
+    role: str | None,
+    namespaces: tuple[str, ...],
+    all_namespaces: bool,
+    share_data: bool,
+    access_s: int | None,
+    ttl: int,
 ) -> None:
     """Create a one-time link to sign in to the published console.
 
@@ -57,7 +65,7 @@ def link(
     options = current()
     with options.client() as client:
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
-        created = create_link(client, name, role, namespaces, ttl)
+        created = create_link(client, name, role, namespaces, ttl, access_s)
     if options.output in ("json", "yaml"):
         document = {"id": created.id, "user": created.user, "url": created.url, "expiresAtMs": created.expires_at_ms}
         return show_plain(options, document)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from cloudless.client.operations.identity.access_expiry import require_expiry_support
 from cloudless.client.operations.nodes import list_nodes
 from cloudless.client.transport.rpc_catalog import CREATE_TOKEN, GET_STATUS, LIST_TOKENS, REVOKE_TOKEN
 from cloudless.core.cluster.seeds.addresses import join_address, split_address
@@ -34,9 +35,11 @@ def create_token(
     names: Sequence[str] = (),
     namespaces: Sequence[str] = (),
     description: str = "",
+    access_s: int | None = None,
     request_id: str = "",
 ) -> CreateTokenResponse:
     """Create a join token for a role such as `agent`. Only this response contains the token's secret."""
+    require_expiry_support(client, access_s)
     request = CreateTokenRequest(
         options=WriteOptions(request_id=request_id),
         role=to_role(role),
@@ -45,6 +48,7 @@ def create_token(
         names=names,
         namespaces=namespaces,
         description=description,
+        access_s=access_s,
     )
     return client.call(CREATE_TOKEN, request)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from cloudless.client.operations.identity.access_expiry import require_expiry_support
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.rpc.v1 import sign_in_pb2 as pb
 from cloudless.rpc.v1.objects_pb2 import OidcAccount, Role
@@ -15,14 +16,27 @@ if TYPE_CHECKING:
 
 
 def create_link(
-    client: Client, name: str = "", role: str | None = None, namespaces: Sequence[str] = (), ttl_s: int = 0
+    client: Client,
+    name: str = "",
+    role: str | None = None,
+    namespaces: Sequence[str] = (),
+    ttl_s: int = 0,
+    access_s: int | None = None,
 ) -> pb.CreateSignInLinkResponse:
-    request = pb.CreateSignInLinkRequest(name=name, role=_to_wire_role(role), namespaces=namespaces, ttl_s=ttl_s)
+    require_expiry_support(client, access_s)
+    request = pb.CreateSignInLinkRequest(
+        name=name, role=_to_wire_role(role), namespaces=namespaces, ttl_s=ttl_s, access_s=access_s
+    )
     return client.call(rpc.CREATE_SIGN_IN_LINK, request)
 
 
-def grant_role(client: Client, name: str, role: str | None, namespaces: Sequence[str], account_id: str) -> None:
-    request = pb.GrantRoleRequest(name=name, role=_to_wire_role(role), namespaces=namespaces, account_id=account_id)
+def grant_role(
+    client: Client, name: str, role: str | None, namespaces: Sequence[str], account_id: str, access_s: int | None
+) -> None:
+    require_expiry_support(client, access_s)
+    request = pb.GrantRoleRequest(
+        name=name, role=_to_wire_role(role), namespaces=namespaces, account_id=account_id, access_s=access_s
+    )
     client.call(rpc.GRANT_ROLE, request)
 
 

@@ -29,6 +29,7 @@ class User:
     state: str
     role: Role.ValueType
     namespaces: Sequence[str]
+    access_ends_at_ms: int
     invitations: Sequence[Token] = ()
 
 
@@ -46,12 +47,18 @@ def list_users(client: Client, read: ReadOptions | None = None) -> list[User]:
     """Return the active, invited and removed users, sorted by name."""
     tokens = [token for token in list_tokens(client, read=read) if token.role not in (ROLE_AGENT, ROLE_COORDINATOR)]
     users = {
-        record.name: User(record.name, REMOVED if record.revoked_at_ms else ACTIVE, record.role, record.namespaces)
+        record.name: User(
+            record.name,
+            REMOVED if record.revoked_at_ms else ACTIVE,
+            record.role,
+            record.namespaces,
+            record.access_ends_at_ms,
+        )
         for record in (identity.record for identity in list_identities(client, _KIND, read))
     }
     for token in sorted(tokens, key=lambda token: token.created_at_ms):
         for name in (name for name in token.names if not name.endswith("*")):
-            invited = User(name, INVITED, token.role, token.namespaces)
+            invited = User(name, INVITED, token.role, token.namespaces, token.access_ends_at_ms)
             known = users.get(name, invited)
             users[name] = replace(known if known.state == ACTIVE else invited, invitations=(*known.invitations, token))
     return [users[name] for name in sorted(users)]
@@ -90,10 +97,12 @@ def plan_invitation(
     return Invitation(name, role, tuple(namespaces), keeps_permissions, existing.invitations)
 
 
-def invite_user(client: Client, invitation: Invitation, ttl_s: int) -> str:
+def invite_user(client: Client, invitation: Invitation, ttl_s: int, access_s: int | None = None) -> str:
     """Return the new token, and revoke the earlier invitations that are for this user alone."""
     name, role, namespaces = invitation.name, invitation.role, invitation.namespaces
-    created = create_token(client, role, ttl_s=ttl_s, names=[name], namespaces=namespaces, description="invitation")
+    created = create_token(
+        client, role, ttl_s=ttl_s, names=[name], namespaces=namespaces, description="invitation", access_s=access_s
+    )
     for token in invitation.pending:
         if len(token.names) == 1:
             revoke_token(client, token.id)

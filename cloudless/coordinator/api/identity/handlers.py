@@ -15,10 +15,12 @@ from typing import Any
 
 from cloudless.adapters.pki.certificate_authority import LEAF_LIFETIME_MAX_S, LEAF_LIFETIME_MIN_S
 from cloudless.coordinator.api.identity.enrollment import build_authorities, parse_role, to_wire_role
+from cloudless.coordinator.api.identity.requested_grants import read_access_s
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, serialize_request, with_puts
 from cloudless.coordinator.identity.ca_rotation import build_next_authorities
 from cloudless.coordinator.identity.caller import current_actor, find_current_caller
 from cloudless.coordinator.identity.certificate_issuer import Issuer
+from cloudless.core.identity.access_expiry import compute_access_end_ms
 from cloudless.core.identity.ca_rotation import find_issuing, find_rotations, plan_rotation, plan_rotation_start
 from cloudless.core.identity.credential_lifecycle import (
     check_token,
@@ -58,10 +60,11 @@ class IdentityAdmin:
         token = Token(
             token_id_from(secrets.token_bytes(ID_BYTES)), secrets.token_bytes(SECRET_BYTES), authority.record.pin
         )
-        record = self._build_token(request, token)
+        requested = self._build_token(request, token)
         encrypted = key.encrypt(token.text.encode(), _encryption_label(token.id)).hex()
 
         def decide(view: View) -> WriteDecision:
+            record = _limit_access(view, requested, read_access_s(request))
             event = self._access.event("TokenCreated", f"token/{token.id}", _describe_token(record))
             answer = {"id": token.id, "sealed": encrypted, "expires_at_ms": record.expires_at_ms}
             return WriteDecision(with_puts(_plan_token(view, record), event), answer)
@@ -189,6 +192,15 @@ class IdentityAdmin:
         return WriteDecision(with_puts(change, self._access.event(kind, subject, message)), {})
 
 
+def _limit_access(view: View, token: TokenRecord, access_s: int | None) -> TokenRecord:
+    """Set the end of the access that the token grants. The token itself expires no later."""
+    name = token.names[0] if len(token.names) == 1 else ""
+    ends_at_ms = compute_access_end_ms(view, name, token.role, access_s, token.created_at_ms)
+    if not ends_at_ms:
+        return token
+    return replace(token, access_ends_at_ms=ends_at_ms, expires_at_ms=min(token.expires_at_ms, ends_at_ms))
+
+
 def _plan_token(view: View, record: TokenRecord) -> Change:
     creator = find_current_caller()
     if creator is None or not creator.session_id:
@@ -245,6 +257,7 @@ def _to_token(stored: HeldToken, pin: str, now_ms: int) -> pb.Token:
         revoked_at_ms=record.revoked_at_ms,
         description=record.description,
         state=state,
+        access_ends_at_ms=record.access_ends_at_ms,
         revision=stored.mod_revision,
     )
 

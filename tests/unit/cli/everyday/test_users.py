@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import time
 
 import pytest
@@ -9,10 +10,12 @@ from click.testing import CliRunner
 
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
+from cloudless.cli.output import identity_views
 from cloudless.client.operations.backups.volumes import clones
+from cloudless.client.operations.identity import access_expiry
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from tests.harness.memory_store import MemoryStore
-from tests.unit.coordinator.identity.over_tls_fixtures import Coordinator
+from tests.unit.coordinator.identity.over_tls_fixtures import Coordinator, SystemClock
 
 DENIED = 6
 
@@ -152,3 +155,40 @@ async def test_nothing_is_removed_without_consent_or_with_a_wrong_name(team, mon
     monkeypatch.setattr(confirmation, "is_interactive", lambda: True)
     await team.run("user remove dev", stdin="n\n", code=130)
     assert list(await team.list_users()) == ["dev", "root"]
+
+
+@pytest.fixture
+def advance(monkeypatch):
+    monkeypatch.setattr(access_expiry, "has_feature_level", lambda *_: True)
+    wall_ms = SystemClock.wall_ms
+
+    def set_clock(days):
+        monkeypatch.setattr(SystemClock, "wall_ms", lambda clock: wall_ms(clock) + days * 86_400_000)
+        monkeypatch.setattr(identity_views, "now_ms", SystemClock().wall_ms)
+
+    return set_clock
+
+
+async def test_the_access_of_an_invited_user_ends_even_on_a_new_machine(team, advance):
+    await team.accept(await team.run("user invite dev --bind shop --expires 30d"), "dev")
+    await team.accept(await team.run("user invite dev --replace"), "new")
+    advance(29)
+    await team.run("whoami", "new")
+    assert re.search(r"dev +viewer +shop +active +23h59m", await team.run("user list"))
+    advance(30)
+    await team.run("whoami", "new", code=DENIED)
+    assert "the access of user dev has expired" in team.stderr
+    assert (await team.list_users())["dev"] == ("expired", "viewer", "shop")
+    await team.run("user invite dev --replace", code=DENIED)
+
+
+async def test_an_invitation_does_not_outlast_its_access(team, advance):
+    token = await team.run("user invite dev --bind shop --expires 1d --ttl 7d")
+    advance(1)
+    await team.accept(token, "dev", code=DENIED)
+
+
+async def test_a_cluster_that_would_ignore_the_duration_gets_no_request(team, monkeypatch):
+    monkeypatch.setattr(access_expiry, "has_feature_level", lambda *_: False)
+    await team.run("user invite dev --bind shop --expires 1d", code=5)
+    assert list(await team.list_users()) == ["root"]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.identity.enrollment import parse_role
+from cloudless.coordinator.api.identity.requested_grants import read_grant
 from cloudless.coordinator.api.identity.sign_in.tokens import decrypt_token, encrypt_token, generate_token
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
@@ -28,7 +28,7 @@ from cloudless.core.identity.session_lifecycle import (
 )
 from cloudless.core.identity.session_revocation import plan_revocation
 from cloudless.core.identity.sessions import find_session, find_user, get_session, is_valid, list_sessions
-from cloudless.core.identity.users import Grant, get_user, parse_grant, plan_user, require_user_unchanged
+from cloudless.core.identity.users import Grant, get_user, plan_user, require_user_unchanged
 from cloudless.core.model import ConsoleSession, IdentityRecord
 from cloudless.core.network.console.publication import find_console_origin
 from cloudless.core.plan import Change, merge_changes
@@ -49,13 +49,13 @@ class SessionHandlers:
     async def CreateSignInLink(self, request: pb.CreateSignInLinkRequest, context: Any) -> pb.CreateSignInLinkResponse:
         creator = _authorize_link(request)
         name, token = request.name or creator.caller.name, generate_token()
-        grant = parse_grant(name, parse_role(request.role), request.namespaces)
         if not 0 <= request.ttl_s <= LINK_TTL_MAX_S:
             raise InvalidSpec([FieldViolation("ttl_s", f"must be between 1 and {LINK_TTL_MAX_S} seconds (7 days)")])
 
         def decide(view: View) -> WriteDecision:
             require_encryption(view, "sign-in links")
             now_ms = self._access.clock.wall_ms()
+            grant = read_grant(view, name, request, now_ms)
             if request.if_absent and find_user(view, name) is not None:
                 raise AlreadyExists(
                     f"user {name} already exists", hint="choose another name, or create a new link for that user"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.identity.enrollment import parse_role
+from cloudless.coordinator.api.identity.requested_grants import read_grant
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import WriteDecision, check_revision, serialize_request, with_puts
 from cloudless.coordinator.identity.caller import current_actor
@@ -18,7 +18,6 @@ from cloudless.core.identity.oidc_accounts import (
 from cloudless.core.identity.users import (
     Grant,
     get_user,
-    parse_grant,
     plan_role_change,
     plan_user,
     require_user_unchanged,
@@ -38,9 +37,10 @@ class UserHandlers:
         self._access = context.access
 
     async def GrantRole(self, request: pb.GrantRoleRequest, context: Any) -> pb.GrantRoleResponse:
-        name, grant = request.name, parse_grant(request.name, parse_role(request.role), request.namespaces)
+        name = request.name
 
         def decide(view: View) -> WriteDecision:
+            grant = read_grant(view, name, request, self._access.clock.wall_ms())
             require_encryption(view, "role changes")
             check_revision(require_user_unchanged(view, name).mod_revision, request.options, f"user {name}")
             if request.account_id:
