@@ -68,6 +68,11 @@ def test_source_paths_in_a_page_exist(page: str) -> None:
     assert sorted(named - found) == []
 
 
+def test_the_manual_without_its_appendix_stays_short():
+    pages = [page for page in MANUAL_PAGES if page.parent.name not in ("reference", "runbooks")]
+    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) <= 65_000
+
+
 def test_the_index_lists_every_page() -> None:
     linked = re.findall(r"\]\(([^)#]+)\)", (DOCS / "README.md").read_text(encoding="utf-8"))
     listed = {(DOCS / link).resolve() for link in linked}
