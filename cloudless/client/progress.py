@@ -69,6 +69,24 @@ def reporting_to(handler: ProgressHandler | None) -> Iterator[None]:
         _handler.reset(token)
 
 
+@contextmanager
+def warning_once() -> Iterator[None]:
+    """Discard each warning that the `with` block has already reported."""
+    handler = _handler.get()
+    warnings: set[str] = set()
+
+    def deliver(event: ProgressEvent) -> None:
+        if event.kind is ProgressKind.WARNING:
+            if event.message in warnings:
+                return
+            warnings.add(event.message)
+        if handler is not None:
+            handler(event)
+
+    with reporting_to(deliver):
+        yield
+
+
 def select_public_events(handler: ProgressHandler | None) -> ProgressHandler:
     """Wrap a library user's handler. `WaitStatus` and `WaitDelay` only repeat other events for the CLI's display."""
 

@@ -137,6 +137,8 @@ def _list_notification_gaps(view: View, namespace: str) -> Iterator[str]:
 
 
 def _list_dns_gaps(view: View, namespace: str) -> Iterator[str]:
+    if len(view.nodes) == 1:  # There is no other host to which the records could point.
+        return
     hosts = {entry.host for entry in list_routes(view) if entry.workload.namespace == namespace}
     if hosts and all(find_managing_zone(view, host, namespace, ()) for host in hosts):
         return

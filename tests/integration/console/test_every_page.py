@@ -127,7 +127,7 @@ def test_all_pages_are_accessible_and_show_markup_as_text(published, tmp_path):
         if route in PAGES_WITH_MARKUP:
             page.locator("main", has_text=MARKUP).wait_for()
         if route == "projects/shop/protection":
-            page.locator("main", has_text="DNS records that point to a lost host").wait_for()
+            page.locator("main", has_text="writes outside its volumes are lost").wait_for()
         faults += audit(page, route or "home")
         for label in DIALOGS.get(route, ()):
             page.locator("main").get_by_role("button", name=label).first.press("Enter")

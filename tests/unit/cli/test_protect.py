@@ -9,6 +9,9 @@ import pytest
 
 from cloudless.cli.commands.protect.result_view import describe_next_step
 from cloudless.cli.options import volume_names
+from cloudless.cli.output import wrapping
+from cloudless.client.operations.protection import steps
+from cloudless.client.progress import warn
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.core.protection.outcomes import build_outcome
 from cloudless.core.text.schedules import describe_cron
@@ -520,3 +523,22 @@ def test_the_json_result_has_all_details_and_no_field_of_the_brief_summary(shop)
         "details": ["these services restart on other hosts: db"],
         "hosts": ["h3"],
     }
+
+
+def test_the_plan_and_the_result_fit_a_narrow_terminal(shop, monkeypatch):
+    monkeypatch.setattr(wrapping, "os", SimpleNamespace(get_terminal_size=lambda: SimpleNamespace(columns=80)))
+    result = protect(shop, "-y", "--save-key", "recovery.key")
+    plan = result.stderr.partition("  ✓ ")[0].splitlines()[1:]
+    assert max(map(len, [*plan, *result.stdout.splitlines()])) <= 80
+
+
+def test_the_reason_for_missing_standbys_is_printed_once(cluster):
+    cluster.responses["PROTECT_PROJECT"] = project_protection_pb2.ProtectProjectResponse(obstacle="too few servers")
+    cluster.responses["CHECK_PROTECTION"].unprotected[:] = ["too few servers"]
+    assert protect(cluster, "-y").output.count("too few servers") == 1
+
+
+def test_a_warning_of_several_steps_is_printed_once(cluster, monkeypatch):
+    monkeypatch.setattr(steps, "_run_steps", lambda *_: [warn(text) for text in ("first", "second", "first")])
+    warnings = [line for line in protect(cluster, "-y").stderr.splitlines() if line.startswith("warning")]
+    assert warnings == ["warning: first", "warning: second"]

@@ -55,9 +55,10 @@ def _list_full_sections(plan: ProjectPlan, key_file: Path | None) -> dict[str, I
 
 
 def _list_brief_sections(plan: ProjectPlan, key_file: Path | None) -> dict[str, Iterator[str]]:
+    has_new_key = not plan.proposal.recovery_key_saved
     return {
         "Backups": _summarize_backups(plan),
-        "Recovery key": _describe_key(plan, key_file),
+        "Recovery key": _describe_key(plan, key_file) if has_new_key or key_file else iter(()),
         "Notifications": _describe_notifications(plan),
         "Standbys": _summarize_standbys(plan.proposal),
         "Restarts": _summarize_restarts(plan.proposal),
@@ -135,8 +136,8 @@ def _describe_change(destination: DestinationPlan) -> str:
 
 
 def _summarize_standbys(proposal: ProtectProjectResponse) -> Iterator[str]:
-    if proposal.obstacle:
-        yield f"None are added: {proposal.obstacle}."
+    if proposal.obstacle:  # The result gives the reason.
+        yield "None are added."
         return
     volumes_by_action: dict[str, list[str]] = {}
     for standby in proposal.standbys:

@@ -13,7 +13,7 @@ from cloudless.client.operations.backups.volumes.targets import set_target
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.protection.planning import ProjectPlan, check_protection
 from cloudless.client.operations.volumes.volume_protection import protect_volume, wait_protected
-from cloudless.client.progress import report, report_step
+from cloudless.client.progress import report, report_step, warning_once
 from cloudless.client.transport import rpc_catalog as rpc
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.protection.outcomes import FAILING, STORED
@@ -33,7 +33,8 @@ def add_target(client: Client, plan: ProjectPlan, settings: Mapping[str, Any]) -
 def protect_project(client: Client, plan: ProjectPlan, timeout_s: float) -> None:
     """Return when the standbys are ready, the services have restarted, and the target has the current state."""
     try:
-        _run_steps(client, plan, timeout_s)
+        with warning_once():
+            _run_steps(client, plan, timeout_s)
     except WaitTimeout as error:
         error.hint = "check `cloudless status`, and run the command again to complete the protection"
         raise
@@ -114,10 +115,8 @@ def _back_up_volumes(client: Client, plan: ProjectPlan, timeout_s: float) -> set
             else:
                 wait_for_first_verification(client, volume, timeout_s)
         except BackupError as error:
-            error.hint = (
-                "no volume was converted; fix the cause or run "
-                f"`cloudless backup disable {plan.namespace}/{volume.name}`, and then run the command again"
-            )
+            disable = f"cloudless backup disable {plan.namespace}/{volume.name}"
+            error.hint = f"fix the cause or run `{disable}`, and then run the command again"
             raise
     return {volume.name for volume in volumes}
 

@@ -10,6 +10,7 @@ from cloudless.core.backups.volumes.catalog import list_repositories, repository
 from cloudless.core.compose.hand_back.record import HAND_BACK_CONFIG
 from cloudless.core.model.storage.wal_archive import WalArchive, WalStream
 from cloudless.core.protection.host_loss import assess_hosts
+from cloudless.core.protection.summary import summarize_protection
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.volumes.standby_state import find_standby
 from tests.harness.builders import build_workload
@@ -204,3 +205,11 @@ def test_a_lost_majority_names_the_coordinator_that_is_already_down():
         "coordinator h3 is already down, so this would be an additional failure",
     )
     assert "already down" not in " ".join(details["h3"])
+
+
+def test_dns_failover_is_not_suggested_for_a_single_host():
+    project = Project().add_database(service=ROUTED)
+    for host in ("h2", "h3"):
+        del project.machine.nodes[host]
+    summary = summarize_protection(project.machine, "default", (), 1, NOW_MS)
+    assert not any("DNS records" in risk for risk in summary.unprotected)
