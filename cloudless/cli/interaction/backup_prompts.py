@@ -120,7 +120,7 @@ def _report_copy(client: Client, volume: PersistentVolume, adjective: str) -> bo
 
 def _describe_tasks(volumes: Sequence[PersistentVolume]) -> list[str]:
     task_ids = sorted({task_id for volume in volumes for task_id in volume.task_ids})
-    return [f"These tasks will be replaced: {', '.join(task_ids)}."] if task_ids else []
+    return [f"These containers will be replaced: {', '.join(task_ids)}."] if task_ids else []
 
 
 def confirm_deletion(response: ListVolumeBackupsResponse, name: str, id_prefix: str, target: str) -> None:

@@ -172,7 +172,7 @@ def _get_failed_group(view: View, namespace: str, name: str) -> VolumeGroup:
     group, full_name = find_volume_group(view, namespace, name), qualified(namespace, name)
     if group is None or group.protection is None:
         raise Conflict(
-            f"volume {name} cannot fail over, because it {'has no data' if group is None else 'is not protected'}",
+            f"volume {name} cannot fail over, because it {'has no data' if group is None else 'has no standby'}",
             hint=f"to create a standby, run `cloudless volume protect {full_name}`"
             if group is not None and not check_primary(view, group)
             else f"if its disk is permanently lost and it has backups, run `cloudless backup restore {full_name}`",

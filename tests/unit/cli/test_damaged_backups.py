@@ -11,7 +11,7 @@ def test_damaged_snapshots_are_deleted_only_after_confirmation(coordinator, run)
     answer(coordinator, rpc.DELETE_DAMAGED_STATES, snapshot_count=2)
     for arguments in ("--damaged -y", "--all --target t -y", "data --damaged --all -y", "--damaged --target t"):
         assert run(f"backup delete {arguments}", stdin="n\n").exit_code != 0
-    assert "2 damaged snapshots deleted" in run("backup delete --damaged --target t -y --wait").output
+    assert "2 damaged backups deleted" in run("backup delete --damaged --target t -y --wait").output
     assert [request.target for request in sent(coordinator, rpc.DELETE_DAMAGED_STATES)] == ["t"]
     assert run("backup delete data --damaged -y").exit_code == 0
     assert [(request.damaged, request.all) for request in sent(coordinator, rpc.DELETE_VOLUME_BACKUPS)] == [

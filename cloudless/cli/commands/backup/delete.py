@@ -93,7 +93,7 @@ def _delete_damaged_states(target: str, yes: bool, timeout_s: float | None, requ
         if timeout_s is not None:
             wait_states_deleted(client, target, timeout_s)
     result = "marked for deletion" if timeout_s is None else "deleted"
-    show_done(options, "backup-target", target, f"{count} damaged snapshot{'s' * (count != 1)} {result}")
+    show_done(options, "backup-target", target, f"{count} damaged backup{'s' * (count != 1)} {result}")
 
 
 def _confirm_damaged(subject: str, yes: bool) -> None:

@@ -46,7 +46,7 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
     wait_for_network(client, namespace, (workload.record.name for workload in workloads))
     for workload in workloads:
         if workload.summary.ready:
-            report(f"workload {namespace}/{workload.record.name} is ready")
+            report(f"{namespace}/{workload.record.name} is ready")
 
 
 class _Startup:
@@ -110,7 +110,7 @@ class _Startup:
             if response.workload.summary.state == "FAILED" or (is_crashing and response.crashing):
                 full_name = f"{self._namespace}/{name}"
                 raise RolloutFailed(
-                    f"workload {full_name} does not start: {response.crashing or response.last_crash or 'it failed'}",
+                    f"{full_name} does not start: {response.crashing or response.last_crash or 'it failed'}",
                     hint=f"{_DATA_IN_PLACE}; run `cloudless workload explain {full_name}` to see why",
                 )
 

@@ -170,7 +170,7 @@ class StateUploader:
             except CloudlessError as error:
                 reason = error.message
         raise BackupError(
-            f"cannot back up {entry.artifact.title} in namespace {ref.namespace}: {reason}",
+            f"cannot back up {entry.artifact.title} of project {ref.namespace}: {reason}",
             hint="bring back a node that has a copy, or push it again",
         )
 

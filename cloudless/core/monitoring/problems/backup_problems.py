@@ -52,7 +52,8 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
         yield build_problem(
             "backup-unavailable",
             "",
-            f"the last backup is unavailable, because it is stored only on {_name_coordinators(remaining)}",
+            "the last backup of the cluster state (not of the volumes) is unavailable, because it is stored only on "
+            f"{_name_coordinators(remaining)}",
             f"Create another backup with `cloudless cluster snapshot save`. {_USE_SHARED_TARGET}",
             causes=[f"coordinator-down/{holder}" for holder in remaining],
             coordinators=remaining,

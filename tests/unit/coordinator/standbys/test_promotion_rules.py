@@ -106,7 +106,7 @@ async def test_a_standby_at_the_lag_limit_is_promoted_even_on_a_node_without_fre
 async def test_an_unprotected_volume_gets_the_advice_that_still_works(is_online, command):
     async with protected_cluster(None) as cluster:
         await cluster.set_online("n1", is_online)
-        with pytest.raises(Conflict, match="is not protected") as refusal:
+        with pytest.raises(Conflict, match="has no standby") as refusal:
             plan(cluster)
         assert command in refusal.value.hint
 

@@ -216,6 +216,6 @@ def delete_damaged_states(client: Client, target: str, request_id: str = "") -> 
 def wait_states_deleted(client: Client, target: str, timeout_s: float) -> None:
     def poll() -> tuple[bool, None, str]:
         is_pending = any(info.deleting_count for info in list_targets(client) if info.name == target)
-        return not is_pending, None, "checking and removing the snapshots; `cloudless status` shows any failure"
+        return not is_pending, None, "checking and removing the backups; `cloudless status` shows any failure"
 
-    wait_for(poll, timeout_s, f"deleted: the damaged snapshots in target {target}")
+    wait_for(poll, timeout_s, f"deleted: the damaged backups in target {target}")

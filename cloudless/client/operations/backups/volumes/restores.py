@@ -110,7 +110,7 @@ def _report_progress(volumes: list[PersistentVolume]) -> str:
         return f"cloning the standby on node {restores[0].node_id}"
     if restores[0].phase == RESTORE_PHASE_SWITCHING:
         is_in_use = any(volume.task_ids for volume in volumes)
-        action = "stopping the tasks that use the current data" if is_in_use else "switching to the restored data"
+        action = "stopping the services that use the current data" if is_in_use else "switching to the restored data"
         return report_transfer(action, 0, 0)
     if message := next((restore.message for restore in restores if restore.message), ""):
         return report_transfer(message, 0, 0)
