@@ -144,3 +144,8 @@ def test_waiting_for_a_workload_blocked_by_a_failed_migration_fails_immediately(
     assert "default/web: new tasks start when migrate has completed: it has failed" in ended.stderr
     assert "last output of migrate-a" in ended.stderr
     assert "  no table\n" in ended.stderr
+
+
+def test_the_last_lines_have_no_color_codes(coordinator):
+    shown = explain(coordinator, [task()], ("stderr", b"\x1b[1;31mFATAL\x1b[0m: no database\n\x1b[0m\n"))
+    assert shown[1:] == ["    FATAL: no database"]

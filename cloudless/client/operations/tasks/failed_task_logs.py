@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterable, Sequence
 
@@ -17,6 +18,7 @@ from cloudless.rpc.v1.event_pb2 import ListEventsRequest
 from cloudless.rpc.v1.objects_pb2 import EventRecord, WorkloadRecord
 from cloudless.rpc.v1.workload_pb2 import ReadLogsRequest, Task
 
+_COLOR_CODE = re.compile(r"\x1b\[[0-9;:]*m")
 LINES_MAX = 5
 CRASHES_MAX = 5
 EVENTS_MAX = 1000
@@ -101,7 +103,8 @@ def read_last_lines(client: Client, task_id: str, *, previous: bool) -> list[str
         if part.stream not in output:
             raise AgentUnreachable(part.data.decode(errors="replace"))
         output[part.stream] += part.data
-    lines = [line for written in output.values() for line in written.decode(errors="replace").splitlines()]
+    texts = (_COLOR_CODE.sub("", written.decode(errors="replace")) for written in output.values())
+    lines = [line for text in texts for line in text.splitlines()]
     return [_shorten(escape_controls(line.rstrip())) for line in lines if line.strip()][-LINES_MAX:]
 
 
