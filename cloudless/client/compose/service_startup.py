@@ -157,6 +157,7 @@ class _StartupTracker:
         self.watch = RolloutWatch(client, self.namespace, timeout_s)
         self._milestones: tuple[set[str], ...] = ()
         self.failed: dict[str, str] = {}
+        self.blocked: set[str] = set()
         self.crashing: dict[str, str] = {}
         self.start_failure_hints: dict[str, str] = {}
         self._done: set[str] = set()
@@ -262,6 +263,9 @@ class _StartupTracker:
         try:
             missing = self._start(workload, unmet) if is_stopped(workload) else self._check_rollout(response)
         except RolloutFailed as error:
+            if response.blocked_by in self.service_of and response.outcome.reason in ("dependency-failed", ""):
+                self._fail_dependent(name, [self.service_of[response.blocked_by]])
+                return ""
             self.failed[name] = self._add_last_failure(error.message, name)
             if response.outcome.reason == "rolled-back" and not workload.record.rollback_of:
                 return ""  # The whole release was rolled back, possibly because of another service.
@@ -285,15 +289,18 @@ class _StartupTracker:
         elif failed_dependencies := [
             self.service_of[dependency.workload] for dependency in unmet if dependency.workload in self.failed
         ]:
-            self.failed[name] = (
-                f"workload {self.namespace}/{name} cannot start because these dependencies failed: "
-                f"{', '.join(failed_dependencies)}"
-            )
+            self._fail_dependent(name, failed_dependencies)
             return ""
         if missing and unmet and not workload.summary.updated:
             self._waiting.add(name)
             return self._describe_dependencies(unmet)
         return missing
+
+    def _fail_dependent(self, name: str, dependencies: Sequence[str]) -> None:
+        self.blocked.add(name)
+        self.failed[name] = (
+            f"{self.namespace}/{name} cannot start because these dependencies failed: {', '.join(dependencies)}"
+        )
 
     def _report_interruption(self, name: str, response: GetRolloutResponse) -> None:
         line = next(iter(ReasonCode.STOPS_FIRST.select(response.waiting, response.reason_codes)), "")
@@ -419,12 +426,14 @@ class _StartupTracker:
 
 
 def _build_error(tracker: _StartupTracker, failed: Mapping[str, str], *more: str) -> RolloutFailed:
-    started = [tracker.service_of[name] for name in failed if name not in tracker.start_failure_hints]
+    causes = [name for name in failed if name not in tracker.blocked] or list(failed)
+    started = [tracker.service_of[name] for name in causes if name not in tracker.start_failure_hints]
     if started or not failed:
         hint = f"run `cloudless compose logs {' '.join(started)}` to see the output"
     else:
-        hint = "; ".join(dict.fromkeys(tracker.start_failure_hints[name] for name in failed))
-    return RolloutFailed(to_compose_terms("\n".join((*failed.values(), *more))), hint=hint)
+        hint = "; ".join(dict.fromkeys(tracker.start_failure_hints[name] for name in causes))
+    messages = [failed[name] for name in dict.fromkeys((*causes, *failed))]
+    return RolloutFailed(to_compose_terms("\n".join((*messages, *more))), hint=hint)
 
 
 def _describe_monitoring(response: GetRolloutResponse) -> str:

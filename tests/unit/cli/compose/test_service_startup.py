@@ -152,6 +152,24 @@ def test_the_wait_ends_when_the_remaining_services_depend_on_a_failed_service(co
     assert all(cause in done.stderr for cause in failure.values())
 
 
+def test_only_the_failed_dependency_is_reported_as_failed(coordinator):
+    db, web = service("db", replicas=1), service("web", replicas=1)
+    web.record.spec.after.add(workload="db", condition=objects_pb2.START_CONDITION_STARTED)
+    db.summary.desired = web.summary.desired = 1
+    waiting = ["it has failed; run `cloudless workload restart shop/db` to try again"]
+    answers = {
+        "db": workload_pb2.GetRolloutResponse(workload=db, readiness_failure="only on 8000"),
+        "web": workload_pb2.GetRolloutResponse(workload=web, hindrances=waiting, blocked_by="db"),
+    }
+    hold(coordinator, db, web)
+    coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: answers[request.name])
+    done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "30")
+    assert (done.exit_code, "db failed" in done.stderr, "web failed" in done.stderr) == (10, True, False)
+    assert "shop/web cannot start because these dependencies failed: db" in done.stderr
+    assert "`cloudless compose logs db`" in done.stderr
+    assert "workload restart" not in done.stderr
+
+
 @pytest.mark.parametrize(
     ("command", "is_printed"),
     [("up", False), ("up --verbose", True), ("compose up -d --verbose", True), ("compose --verbose up -d", True)],
