@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from operator import attrgetter
 from textwrap import shorten
 from typing import Any
@@ -46,10 +47,21 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
         if error := _get_wal_error(info):
             warn(f"the write-ahead log of {subject} is not being archived: {error}")
         for noun, operation in _get_operations(info).items():
-            if operation.error:
+            if operation.error and not _has_newer_target(info, response):
                 warn(f"the last {noun} of {subject} {_describe_failure(operation)}: {operation.error}")
     for warning in sorted({info.target_warning for info in response.repositories} - {""}):
         warn(warning)
+
+
+def _has_newer_target(info: pb.BackupRepositoryInfo, response: pb.ListVolumeBackupsResponse) -> bool:
+    """Return whether the repository is disabled because its volume is now backed up to another target."""
+    active = (other.repository for other in response.repositories if other.state == "ACTIVE")
+    volume = (info.repository.namespace, info.repository.volume)
+    return info.state == "DISABLED" and any((other.namespace, other.volume) == volume for other in active)
+
+
+def _format_repository_state(response: pb.ListVolumeBackupsResponse, info: pb.BackupRepositoryInfo) -> str:
+    return "OLD-TARGET" if _has_newer_target(info, response) else info.state
 
 
 def _is_verification_limited(snapshot: VolumeSnapshot) -> bool:
@@ -74,7 +86,8 @@ def describe_schedules(response: pb.ListVolumeBackupsResponse) -> Iterator[str]:
             yield f"{name} is not backed up every hour, because {info.schedule_reason}."
         if repository.expires_at_ms:
             time = format_backup_time(repository.expires_at_ms)
-            yield f"The {info.state} backups of {name} in {repository.target} expire at {time}."
+            state = _format_repository_state(response, info)
+            yield f"The {state} backups of {name} in {repository.target} expire at {time}."
 
 
 def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
@@ -258,8 +271,8 @@ BACKUPS: Listing[BackupRow] = Listing(
         Column("TIME", lambda row: format_backup_time(row.snapshot.captured_at_ms)),
         Column("SIZE", lambda row: format_size(row.snapshot.size_bytes)),
         Column("STATE", _format_state),
-        Column("METHOD", lambda row: row.snapshot.method),
-        Column("FROZEN", lambda row: f"{row.snapshot.freeze_s:.2f}s" if row.snapshot.freeze_s else "-"),
+        Column("METHOD", lambda row: row.snapshot.method, wide=True),
+        Column("FROZEN", lambda row: f"{row.snapshot.freeze_s:.2f}s" if row.snapshot.freeze_s else "-", wide=True),
         Column("TARGET", lambda row: row.repository.target),
         Column("DATA", lambda row: row.data),
         Column("FILES", lambda row: str(row.snapshot.file_count), wide=True),
@@ -269,24 +282,29 @@ BACKUPS: Listing[BackupRow] = Listing(
     ],
 )
 
-REPOSITORIES: Listing[pb.BackupRepositoryInfo] = Listing(
-    kind="backup-repository",
-    name=lambda info: info.repository.id,
-    plain=to_plain,
-    columns=[
-        Column("VOLUME", lambda info: qualified(info.repository.namespace, info.repository.volume)),
-        Column("FOLDER", lambda info: find_folder_path(info.repository.volume) or "-", optional=True),
-        Column("TARGET", lambda info: info.repository.target),
-        Column("STATE", lambda info: info.state),
-        Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
-        Column("LAST", lambda info: _format_newest(info, _get_current_ms, "VERIFIED", "UNVERIFIED", "CHECK_FAILED")),
-        Column("VERIFIED", lambda info: _format_newest(info, attrgetter("verified_at_ms"), "VERIFIED")),
-        Column("SCHEDULE", _format_volume_schedule, optional=True),
-        Column("NEXT", _format_next),
-        Column("STATUS", _format_activity),
-        Column("PATH", lambda info: info.path, wide=True),
-    ],
-)
+
+def build_repository_listing(response: pb.ListVolumeBackupsResponse) -> Listing[pb.BackupRepositoryInfo]:
+    return Listing(
+        kind="backup-repository",
+        name=lambda info: info.repository.id,
+        plain=to_plain,
+        columns=[
+            Column("VOLUME", lambda info: qualified(info.repository.namespace, info.repository.volume)),
+            Column("FOLDER", lambda info: find_folder_path(info.repository.volume) or "-", optional=True),
+            Column("TARGET", lambda info: info.repository.target),
+            Column("STATE", partial(_format_repository_state, response)),
+            Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
+            Column(
+                "LAST", lambda info: _format_newest(info, _get_current_ms, "VERIFIED", "UNVERIFIED", "CHECK_FAILED")
+            ),
+            Column("VERIFIED", lambda info: _format_newest(info, attrgetter("verified_at_ms"), "VERIFIED")),
+            Column("SCHEDULE", _format_volume_schedule, optional=True),
+            Column("NEXT", _format_next),
+            Column("STATUS", _format_activity),
+            Column("PATH", lambda info: info.path, wide=True),
+        ],
+    )
+
 
 POLICIES: Listing[BackupPolicy] = Listing(
     kind="backup-policy",

@@ -484,3 +484,15 @@ def test_a_backup_for_which_redis_did_not_save_is_marked(coordinator, run):
     assert "may lack recent writes: Redis did not save" in run("backup run data --wait").stderr
     for command in ("list", "status"):
         assert "may lack writes" in run(f"backup {command}").stdout
+
+
+@pytest.mark.parametrize(("other_volume", "state"), [("db", "OLD-TARGET"), ("uploads", "DISABLED")])
+def test_failures_in_a_target_that_the_volume_no_longer_uses_are_no_warning(coordinator, run, other_volume, state):
+    old = {"volume": "db", "target": "node:h1", "backup": {"error": "timed out"}}
+    repositories = [
+        {"repository": old, "state": "DISABLED"},
+        {"repository": {"volume": other_volume, "target": "offsite"}, "state": "ACTIVE"},
+    ]
+    answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=repositories)
+    assert ("timed out" in run("backup list").stderr) == (state == "DISABLED")
+    assert run("backup status").stdout.splitlines()[1].split()[2] == state

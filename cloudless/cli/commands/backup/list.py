@@ -50,7 +50,7 @@ def status(volume: str | None) -> None:
     from cloudless.cli.output.volume_backup_views import (
         DATA_LEGEND,
         POLICIES,
-        REPOSITORIES,
+        build_repository_listing,
         describe_periods,
         describe_schedules,
         warn_about_errors,
@@ -64,7 +64,7 @@ def status(volume: str | None) -> None:
         show_list(options, RECOVERY, response.recovery)
         for line in (*list_notes(response.recovery), ""):
             click.echo(line)
-    show_list(options, REPOSITORIES, response.repositories, empty=empty)
+    show_list(options, build_repository_listing(response), response.repositories, empty=empty)
     if options.output != "name" and any(info.state == "REPLACED" for info in response.repositories):
         click.echo(f"STATE REPLACED: {DATA_LEGEND['replaced']}", err=True)
     for line in (*describe_schedules(response), *describe_periods(response)) if options.output != "name" else ():
