@@ -53,7 +53,7 @@ def describe_next_steps(
 def _describe_result(subject: str, addresses: Sequence[str], kills: Sequence[str]) -> str:
     location = f" at {', '.join(dict.fromkeys(addresses))}" if addresses else ""
     if kills:
-        return f"{subject} is deployed{location} but during the release, {' and '.join(kills)}."
+        return f"{subject} is deployed{location} but memory ran out; see the warning above."
     return f"{subject} is deployed{location or '.'}"
 
 

@@ -31,7 +31,7 @@ class TaskRow:
     """A row of `compose ps`, which represents a task or a service without tasks.
 
     `state` is the API's value, and `displayed_state` replaces it in tables. `problems` lists the IDs of the cluster
-    problems that affect the service.
+    problems that affect the service. `replica` is the number for `--index`, if the service has several replicas.
     """
 
     service: str
@@ -39,6 +39,7 @@ class TaskRow:
     image: str
     ports: tuple[str, ...]
     task: str = ""
+    replica: str = "-"
     node: str = ""
     ready: str = "-"
     exit: str = "-"
@@ -54,10 +55,11 @@ ROWS: Listing[TaskRow] = Listing(
     plain=lambda row: _row_to_dict(row),
     columns=[
         Column("SERVICE", lambda row: row.service),
-        Column("TASK", lambda row: row.task or "-"),
+        Column("#", lambda row: row.replica, optional=True),
+        Column("CONTAINER", lambda row: row.task or "-"),
         Column("STATE", lambda row: row.displayed_state or row.state),
         Column("READY", lambda row: row.ready),
-        Column("EXIT", lambda row: row.exit),
+        Column("EXIT", lambda row: row.exit, optional=True),
         Column("NODE", lambda row: row.node or "-"),
         Column("RESTARTS", lambda row: str(row.restarts)),
         Column("AGE", lambda row: row.age),
@@ -107,6 +109,8 @@ def list_rows(statuses: Iterable[ServiceStatus], problems: Sequence[ClusterProbl
         waiting = WAITING if f"workload-waiting/{name}" in ids else ""
         for task in status.tasks:
             row = _build_row(status.service, task, status.exposure)
+            if any(other.desired.slot for other in status.tasks):
+                row = replace(row, replica=str(task.desired.slot + 1))
             yield replace(row, problems=ids, displayed_state=waiting if task.state == "FAILED" else "")
         if not status.tasks:
             yield TaskRow(
@@ -143,7 +147,7 @@ def list_prerequisites(conversion: Conversion) -> Iterator[str]:
 
 def _row_to_dict(row: TaskRow) -> dict[str, object]:
     fields = asdict(row) | {"ports": list(row.ports), "problems": list(row.problems)}
-    del fields["displayed_state"]
+    del fields["displayed_state"], fields["replica"]
     return fields
 
 
@@ -162,8 +166,10 @@ def _build_row(service: str, task: Task, exposure: Exposure) -> TaskRow:
     )
 
 
-def format_placements(placements: Mapping[str, ServicePlacement]) -> Iterator[str]:
-    """Yield the lines of a table. The reasons are not truncated to the width of the terminal."""
+def format_placements(placements: Mapping[str, ServicePlacement], node_count: int) -> Iterator[str]:
+    """Yield the lines of a table, unless there is only one node. The reasons are not truncated."""
+    if node_count == 1:
+        return
     rows = [(service, ", ".join(placement.nodes) or "-", placement.reason) for service, placement in placements.items()]
     rows = [("SERVICE", "NODE", "PLACEMENT"), *rows] if rows else []
     widths = [max((len(row[column]) for row in rows), default=0) for column in (0, 1)]

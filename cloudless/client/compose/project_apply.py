@@ -26,6 +26,7 @@ from cloudless.client.operations.artifacts.artifact_push import PushedArtifact
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.read_cache import bypass_cache, prefetch_meanwhile
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import name_changes
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.steps import ApplyStep, RestartReason, StartupPlan
@@ -283,7 +284,7 @@ def _report_result(service: str, result: ApplyResult, reported: Sequence[str], *
         changed = list(result.changed_fields)
         if outdated:  # The new versions are reported once, whether or not the apply has already selected them.
             changed = [field for field in changed if field not in _VERSION_FIELDS] + ["secrets or configs"]
-        fields = ", ".join(changed)
+        fields = ", ".join(name_changes(changed))
         report(f"{service} {result.action}{f': {fields}' if fields else ''}")
     value_warnings = ReasonCode.OUTDATED_VALUES.select(result.warnings, result.reason_codes)
     if outdated:  # `up` has just restarted the tasks, so this warning no longer applies.

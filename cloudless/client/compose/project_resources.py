@@ -234,6 +234,9 @@ def push_images(
     other_names: dict[str, PushedArtifact] = {}
     while remaining:
         image = remaining.pop(0)
+        if image not in other_names and (unchanged := pusher.find_unchanged(image, built=image in built)):
+            uploads.append(unchanged)
+            continue
         with report_step(f"push {image}"):
             if (pushed := other_names.get(image)) is None:
                 pushed = pusher.push(image, built=image in built, pending=pending)

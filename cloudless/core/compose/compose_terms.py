@@ -75,6 +75,9 @@ _SETTINGS = {
 }
 """The Compose settings for the fields whose values differ too."""
 
+_CHANGES = {"preDeploy": "pre_start", "volumes.folder": "mounted files"}
+"""The names of changed fields that take precedence over `_KEYS` in a list of changes."""
+
 _PATH = r"[a-z]\w*(?:\.\w+|\[\d*\])*"
 _QUALIFIED = re.compile(rf"(?<![^\s`(])spec\.({_PATH})")
 _QUOTED = re.compile(rf"(?<=`)({_PATH})(?:: ([^`]+))?(?=`)")
@@ -97,6 +100,17 @@ def merge_warnings(warnings: Mapping[str, Iterable[str]]) -> list[str]:
     return [f"{', '.join(names)}: {message}" for message, names in services.items()]
 
 
+def name_changes(fields: Iterable[str]) -> list[str]:
+    """Return the Compose key of each changed field once. The note in `image (pushed)` is dropped."""
+    paths = (field.partition(" (")[0].replace("[]", "").split(".") for field in fields)
+    return list(dict.fromkeys(_find_key(parts, _KEYS | _CHANGES) or parts[0] for parts in paths))
+
+
+def _find_key(parts: list[str], keys: Mapping[str, str]) -> str:
+    prefixes = (".".join(parts[:length]) for length in range(len(parts), 0, -1))
+    return next((keys[prefix] for prefix in prefixes if prefix in keys), "")
+
+
 def _replace_quoted(match: re.Match[str]) -> str:
     field, value = match.groups()
     if key := _NESTED_KEYS.get(field):
@@ -111,8 +125,7 @@ def _replace_field(match: re.Match[str]) -> str:
     parts = re.sub(r"\[\d*\]", "", match[1]).split(".")
     if not _is_field(parts):
         return match[0]
-    prefixes = (".".join(parts[:length]) for length in range(len(parts), 0, -1))
-    return next((_KEYS[prefix] for prefix in prefixes if prefix in _KEYS), f"x-cloudless.{match[1]}")
+    return _find_key(parts, _KEYS) or f"x-cloudless.{match[1]}"
 
 
 def _is_field(parts: list[str]) -> bool:

@@ -192,7 +192,7 @@ def run_up(params: Mapping[str, Any], *, with_next_steps: bool = False) -> Mappi
         announced = read_announced_volumes(client, prepared)
         later_reads = list_closing_reads(client, prepared.namespace, with_next_steps=with_next_steps)
         results = deploy_project(invocation, prepared, replace(up_options, later_reads=later_reads))
-        addresses = _show_results(client, results, read_placements(client, prepared))
+        addresses = _show_results(client, results, read_placements(client, prepared), len(prepared.cluster.nodes))
         click.echo(invocation.stopwatch.summarize(), err=True)
         if with_next_steps:
             closing_lines = ["", *describe_next_steps(client, prepared, addresses, announced)]
@@ -218,7 +218,7 @@ def _select_services(params: Mapping[str, Any]) -> ServiceSelection:
 
 
 def _show_results(
-    client: Client, results: Mapping[str, ApplyResult], placements: Mapping[str, ServicePlacement]
+    client: Client, results: Mapping[str, ApplyResult], placements: Mapping[str, ServicePlacement], node_count: int
 ) -> list[str]:
     """Print the deployed services, and return the addresses that were printed as text."""
     from cloudless.cli.compose.output_formats import format_placements, to_placement_document
@@ -234,7 +234,7 @@ def _show_results(
         ]
         show_plain(options, documents)
         return []
-    for line in format_placements(placements):
+    for line in format_placements(placements, node_count):
         click.echo(line, err=True)
     addresses = []
     width = max(map(len, results), default=0)
@@ -301,7 +301,7 @@ def show_plan(params: Mapping[str, Any]) -> bool:
         )
         placements = predict_placements(client, prepared, workload_plans)
     is_for_programs = current().output in ("json", "yaml", "name")
-    for line in () if is_for_programs else format_placements(placements):
+    for line in () if is_for_programs else format_placements(placements, len(prepared.cluster.nodes)):
         click.echo(line, err=True)
     for step in steps:
         click.echo(step, err=is_for_programs)

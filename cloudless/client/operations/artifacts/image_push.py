@@ -69,6 +69,10 @@ def push_image(client: Client, namespace: str, image: str) -> PushedArtifact:
         return pusher.push(image)
 
 
+def _needs_no_push(existing: pb.Artifact, *, built: bool) -> bool:
+    return existing.replicated and (built or not existing.built)
+
+
 class ImagePusher:
     """Pushes images to one namespace. Consecutive names of the same image share one export from Docker.
 
@@ -130,7 +134,7 @@ class ImagePusher:
         name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
         local = self._inspect(name)
         existing = self._existing_images.get((name, local.id))
-        if existing is not None and existing.replicated and (built or not existing.built):
+        if existing is not None and _needs_no_push(existing, built=built):
             return to_pushed(existing)
         begin = self._describe_push(name, built=built, pending=pending)
         if existing is not None and (pushed := self._push_same_version(begin, local, existing)) is not None:
@@ -142,6 +146,12 @@ class ImagePusher:
         return self._upload(
             begin, self._export_image(local, pb.FindImageLayersResponse(can_stage=export.found.can_stage))
         )
+
+    def find_unchanged(self, image: str, *, built: bool) -> PushedArtifact | None:
+        """Return the result of `push` if it has nothing to do, and None otherwise."""
+        name = parse_artifact_name(ArtifactKind.IMAGE, self._namespace, image)
+        existing = self._existing_images.get((name, self._inspect(name).id))
+        return to_pushed(existing) if existing is not None and _needs_no_push(existing, built=built) else None
 
     def push_other_names(
         self, images: Iterable[str], built: Collection[str], *, pending: bool

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cloudless.client.transport import rpc_catalog
-from cloudless.rpc.v1 import objects_pb2, workload_pb2
+from cloudless.rpc.v1 import node_pb2, objects_pb2, workload_pb2
 from tests.unit.cli.compose.projects import specs, write
 
 HOST = {"image": "x", "restart": "always", "network_mode": "host"}
@@ -64,3 +64,13 @@ def test_plan_puts_the_services_that_share_a_new_volume_on_one_node(compose, coo
     write({"db": mounting, "backup": mounting}, volumes={"data": {}})
     plan_starts(coordinator, db="n1", backup="n2")
     assert "backup   n1    stays with volume data" in compose("plan", code=1).stderr.splitlines()
+
+
+@pytest.mark.parametrize("nodes", [["n1"], ["n1", "n2"]])
+def test_the_table_is_omitted_on_a_single_node(compose, coordinator, nodes):
+    listed = [{"id": node, "phase": "READY", "info": {"executors": ["docker"]}} for node in nodes]
+    coordinator.answer(rpc_catalog.LIST_NODES, node_pb2.ListNodesResponse(nodes=listed))
+    write({"web": {"image": "x"}})
+    plan_starts(coordinator, web="n1")
+    assert ("PLACEMENT" in compose("plan", code=1).stderr) == (len(nodes) > 1)
+    assert ("PLACEMENT" in compose("up", "-d").stderr) == (len(nodes) > 1)

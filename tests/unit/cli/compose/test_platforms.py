@@ -32,6 +32,7 @@ def steps(coordinator, cluster, monkeypatch):
     monkeypatch.setattr(docker_cli, "build", build)
     monkeypatch.setattr(docker_cli, "find_image", images.get)
     monkeypatch.setattr(ImagePusher, "select_architecture", lambda _, image: images[image]["Architecture"])
+    monkeypatch.setattr(ImagePusher, "find_unchanged", lambda *_, **__: None)
     monkeypatch.setattr(ImagePusher, "push", lambda *_, **__: steps.append("push") or to_pushed(Artifact()))
     return steps
 
@@ -71,3 +72,10 @@ def test_one_wrong_image_prevents_all_changes(steps, coordinator, compose, monke
     write({"api": {"build": "."}, "web": {**settings, **ON_INTEL}})
     assert "arm64, but the nodes that can run service web need linux/amd64" in compose(*command.split(), code=10).stderr
     assert "push" not in steps
+
+
+def test_an_unchanged_image_is_not_reported_as_pushed(steps, cluster, compose, monkeypatch):
+    monkeypatch.setattr(ImagePusher, "find_unchanged", lambda *_, **__: to_pushed(Artifact()))
+    write({"web": {"build": "."}})
+    assert "✓ push" not in compose("up", "-d").stderr
+    assert steps == ["amd64"]

@@ -217,6 +217,7 @@ def test_up_and_history_name_the_services_that_were_killed_during_a_release(coor
     )
     done = run(coordinator, "up")
     assert f"{own} during the release, and may have lost unsaved data" in done.stderr
-    assert f"Project shop is deployed but during the release, {own} and {other}." in done.stderr
+    assert (done.stderr.count(own), done.stderr.count(other)) == (1, 1)
+    assert "Project shop is deployed but memory ran out; see the warning above." in done.stderr
     assert f"{own}; {other}" in run(coordinator, "compose", "history").stdout
-    assert "killed" not in run(coordinator, "up").stderr.rpartition("Project shop")[2]
+    assert "memory" not in run(coordinator, "up").stderr.rpartition("Project shop")[2]

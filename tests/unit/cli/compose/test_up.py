@@ -178,12 +178,27 @@ def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, mon
     ]
 
 
-@pytest.mark.parametrize(("outdated", "expected"), [(True, "secrets or configs"), (False, "secrets[].version")])
+@pytest.mark.parametrize(("outdated", "expected"), [(True, "secrets or configs"), (False, "secrets")])
 def test_a_new_secret_version_is_reported_once(outdated, expected):
     result, events = workload_pb2.ApplyResult(action="changed", changed_fields=["args", "secrets[].version"]), []
     with reporting_to(events.append):
         project_apply._report_result("app", result, (), outdated=outdated)
-    assert [event.message for event in events] == [f"app changed: args, {expected}"]
+    assert [event.message for event in events] == [f"app changed: command, {expected}"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        (["image", "image (pushed)"], "image"),
+        (["env", "resources.limits.memory", "readinessProbe.period"], "environment, mem_limit, healthcheck"),
+        (["volumes[].folder (pushed)", "preDeploy[].image (pushed)", "ingress"], "mounted files, pre_start, ingress"),
+    ],
+)
+def test_changes_are_reported_as_compose_keys(fields, expected):
+    result, events = workload_pb2.ApplyResult(action="changed", changed_fields=fields), []
+    with reporting_to(events.append):
+        project_apply._report_result("app", result, (), outdated=False)
+    assert [event.message for event in events] == [f"app changed: {expected}"]
 
 
 @pytest.mark.parametrize(("arguments", "has_hint"), [((), True), (("-n", "shop"), False)])
