@@ -15,10 +15,7 @@ COMMANDS = {
         "cloudless.cli.commands.protect.project:protect",
         "Set up backups, standbys and notifications for a project.",
     ),
-    "status": (
-        "cloudless.cli.commands.cluster.command_group:status",
-        "Show the cluster's health and problems. Same as `cluster status`.",
-    ),
+    "status": ("cloudless.cli.commands.status:status", "Show the problems, the projects and the servers."),
     "doctor": (
         "cloudless.cli.commands.cluster.doctor:doctor",
         "Diagnose problems and suggest fixes. Same as `cluster doctor`.",

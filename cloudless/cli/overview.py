@@ -21,7 +21,7 @@ SECTIONS = {
         "secret": "Manage secrets",
     },
     "Monitor": {
-        "status": "Show the cluster's health and problems",
+        "status": "Show the problems, the projects and the servers",
         "doctor": "Diagnose problems and suggest fixes",
         "console": "Open the web console",
         "notify": "Send problems to email, chat or a webhook",

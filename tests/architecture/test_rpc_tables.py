@@ -14,8 +14,17 @@ CHANGED = {
         "cloudless.rpc.v1.EventService/ListEvents",  # Users who are bound to namespaces may list events.
         "cloudless.rpc.v1.BackupService/FetchBackup",  # Coordinators copy each other's backups.
     },
+    "request attributes": {  # Users who are bound to namespaces may list those without naming them.
+        f"cloudless.rpc.v1.{name}"
+        for name in (
+            "ArtifactService/ListArtifacts", "CertificateService/ListCertificates", "ClusterService/ListNamespaces",
+            "ConfigService/ListConfigs", "NetworkService/ListRoutes", "RegistryService/ListRegistryLogins",
+            "SecretService/ListSecrets", "TaskService/ListTasks", "VolumeService/ListVolumes",
+            "WorkloadService/ListWorkloads",
+        )
+    },
     "catalog": {"LIST_ROUTES"},  # An attempt may take longer, because the coordinator queries the proxies.
-}
+}  # fmt: skip
 """The keys whose entries differ from release 0.4.0 on purpose, by table."""
 OLD_IMPORTS = """
 from cloudless.cli.client import rpc_catalog

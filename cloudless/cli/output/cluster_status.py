@@ -11,6 +11,7 @@ from cloudless.cli.output.object_views import COORDINATORS, now_ms
 from cloudless.cli.output.problem_views import format_problems, format_unmatched_silences
 from cloudless.cli.output.serialization import to_plain
 from cloudless.client.operations.cluster.binding_id import read_binding_id
+from cloudless.core.versions import UPGRADE_ROUTE, describe_unsupported_level, is_unsupported
 from cloudless.rpc.v1.cluster_pb2 import CoordinatorStatus, GetStatusResponse
 from cloudless.rpc.v1.objects_pb2 import CoordinatorRecord
 
@@ -30,7 +31,7 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
         show_fields(
             options,
             [
-                ("health", _describe_health(response)),
+                ("health", describe_health(response)),
                 ("problems", _describe_problems(options, response)),
                 ("silences", "\n".join(format_unmatched_silences(response.silences))),
                 ("cluster", read_binding_id(response)),
@@ -59,14 +60,26 @@ def show_status(options: Options, response: GetStatusResponse) -> None:
         )
         click.echo()
     # Only tables list unavailable coordinators. Scripts that read names expect coordinators that respond.
+    show_list(options, COORDINATORS, response.coordinators if options.output == "name" else list_coordinators(response))
+
+
+def finish_status(response: GetStatusResponse) -> None:
+    """Warn about an unsupported feature level, and exit with 3 if the cluster is unavailable."""
+    if is_unsupported(response.feature_level):
+        click.echo(f"warning: {describe_unsupported_level(response.feature_level)}; {UPGRADE_ROUTE}", err=True)
+    if response.health == "unavailable":
+        click.get_current_context().exit(3)
+
+
+def list_coordinators(response: GetStatusResponse) -> list[CoordinatorStatus]:
+    """Return the coordinators, including the voters that are not running."""
     unavailable = [
-        CoordinatorStatus(record=CoordinatorRecord(id=name), member_role="voter")
-        for name in (response.coordinators_away if options.output != "name" else ())
+        CoordinatorStatus(record=CoordinatorRecord(id=name), member_role="voter") for name in response.coordinators_away
     ]
-    show_list(options, COORDINATORS, sorted([*response.coordinators, *unavailable], key=lambda c: c.record.id))
+    return sorted([*response.coordinators, *unavailable], key=lambda c: c.record.id)
 
 
-def _describe_health(response: GetStatusResponse) -> str:
+def describe_health(response: GetStatusResponse) -> str:
     problems = response.cluster_problems
     is_silenced = response.health == "degraded" and problems and all(problem.silenced_until_ms for problem in problems)
     return response.health + (" (all problems are silenced)" if is_silenced else "")
@@ -79,9 +92,9 @@ def _describe_problems(options: Options, response: GetStatusResponse) -> str:
     return "\n".join(lines)
 
 
-def _describe_unavailable_nodes(response: GetStatusResponse) -> str:
-    """Return a summary of how many nodes are offline, cordoned or drained, or send heartbeats but have a fault."""
-    faulty = {
+def find_faulty_nodes(response: GetStatusResponse) -> set[str]:
+    """Return the nodes that send heartbeats but have a fault."""
+    return {
         node_id
         for problem in response.cluster_problems
         for node_id in problem.nodes
@@ -89,10 +102,14 @@ def _describe_unavailable_nodes(response: GetStatusResponse) -> str:
         and problem.kind != "node-offline"
         and problem.severity != "warning"
     }
+
+
+def _describe_unavailable_nodes(response: GetStatusResponse) -> str:
+    """Return a summary of how many nodes are offline, cordoned or drained, or send heartbeats but have a fault."""
     parts = (
         (response.nodes_offline, "offline"),
         (response.nodes_cordoned, "cordoned or drained"),
-        (len(faulty), "with a fault"),
+        (len(find_faulty_nodes(response)), "with a fault"),
     )
     return "".join(f", {count} {word}" for count, word in parts if count)
 

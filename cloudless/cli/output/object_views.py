@@ -20,6 +20,7 @@ from cloudless.core.text.qualified_names import qualified as qualified
 from cloudless.core.text.workload_state import display_state
 from cloudless.rpc.v1.objects_pb2 import (
     EventRecord,
+    NodeInfo,
     Resources,
     RolloutStrategy,
     Severity,
@@ -74,6 +75,11 @@ def format_resources(amounts: Resources) -> str:
 
 def _format_last_seen(node: Node) -> str:
     return format_duration(node.last_heard_s) if node.last_heard_s >= 0 else "-"
+
+
+def get_total_memory_mb(info: NodeInfo) -> int:
+    """Return the memory of a node including its system reserve, because the usage includes the system too."""
+    return info.capacity.memory_mb + info.memory_reserve_mb
 
 
 def _resource(field: str, formatter: Any) -> Any:

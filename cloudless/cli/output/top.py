@@ -9,6 +9,7 @@ import click
 
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import Column, Listing, show_list
+from cloudless.cli.output.object_views import get_total_memory_mb
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.model import Resources
 from cloudless.core.text.folder_names import describe_volume_name
@@ -28,9 +29,7 @@ class NodeTop(NamedTuple):
 
 
 def get_total_resources(info: NodeInfo) -> Resources:
-    """Return the capacity of a node including its system reserve, because the usage includes the system too."""
-    memory_mb = info.capacity.memory_mb + info.memory_reserve_mb
-    return Resources(cpu_millicores=info.capacity.cpu_millicores, memory_mb=memory_mb)
+    return Resources(cpu_millicores=info.capacity.cpu_millicores, memory_mb=get_total_memory_mb(info))
 
 
 def _format_usage(used: int, total: int, formatter: Callable[[int], str]) -> str:

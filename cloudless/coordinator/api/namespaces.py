@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
+from cloudless.coordinator.identity.caller import may_see
 from cloudless.core import keys
 from cloudless.core.identity.privileges import get_namespace_settings
 from cloudless.core.manifest import PRIORITY_MAX
@@ -36,7 +37,7 @@ class NamespaceHandlers:
         view = await self._access.read_view(request.read, context)
         workloads = Counter(namespace for namespace, _ in view.workloads)
         names = {*workloads, *(name for (name,) in view.entries_of(NamespaceRecord))}
-        selected = sorted(names) if not request.namespace else [request.namespace]
+        selected = sorted(filter(may_see, names)) if not request.namespace else [request.namespace]
         namespaces = [_to_message(view, name, workloads[name]) for name in selected]
         return pb.ListNamespacesResponse(header=self._access.header(), namespaces=namespaces)
 

@@ -112,5 +112,6 @@ def _matches(task: Task, request: pb.ListTasksRequest) -> bool:
     return (
         (request.all or not task.ended)
         and request.namespace in ("", task.desired.namespace)
+        and may_see(task.desired.namespace)
         and request.node_id in ("", task.desired.node_id)
     )

@@ -42,7 +42,7 @@ from cloudless.coordinator.api.volumes.data_loss_warnings import find_scale_warn
 from cloudless.coordinator.api.workload_admission import authorize_updates, build_lifecycle_write, build_write
 from cloudless.coordinator.api.workload_cache import WorkloadMessageCache, to_workload
 from cloudless.coordinator.api.workload_risks import RiskCheck, reject_risks
-from cloudless.coordinator.identity.caller import current_actor, is_viewer, may_see
+from cloudless.coordinator.identity.caller import allowed_namespaces, current_actor, is_viewer, may_see
 from cloudless.coordinator.monitoring.problems.messages import to_messages
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.coordinator.workers.manifest_cache import Manifests, ReadManifests, parse_inline, read_once
@@ -143,9 +143,10 @@ class WorkloadHandlers:
     async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: Any) -> PackedResponse:
         selector = parse_selector(request.selector)
         await self._access.read_view(request.read, context)
-        page, token = paginate_sorted(
-            self._messages.list_names(request.namespace, selector), request.page_token, request.limit
-        )
+        names = self._messages.list_names(request.namespace, selector)
+        if allowed_namespaces():
+            names = [name for name in names if may_see(name.partition("/")[0])]
+        page, token = paginate_sorted(names, request.page_token, request.limit)
         envelope = pb.ListWorkloadsResponse(header=self._access.header(), next_token=token)
         return PackedResponse(envelope, self._messages.get_entries(page))
 

@@ -80,7 +80,7 @@ def _request_log(request: Any) -> RequestFacts:
     return NO_FACTS if request.all_namespaces else _single_namespace(request)
 
 
-def _slow_routes(request: Any) -> RequestFacts:
+def _own_namespaces(request: Any) -> RequestFacts:
     """Without a namespace, the handler selects the caller's namespaces."""
     return _single_namespace(request) if request.namespace else NO_FACTS
 
@@ -88,6 +88,7 @@ def _slow_routes(request: Any) -> RequestFacts:
 _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "FIELD_OR_DEFAULT": _single_namespace,
     "FIELD_OR_ALL": _optional_namespace,
+    "FIELD_OR_OWN": _own_namespaces,
     "MANIFEST": _manifest,
     "CHECKED_BY_HANDLER": lambda _: NO_FACTS,
     "ARTIFACT_PUSH": _push,
@@ -95,7 +96,6 @@ _EXTRACTORS: dict[str, Callable[[Any], RequestFacts]] = {
     "TASK_LOGS": _logs,
     "TASK_USAGE": _usage,
     "REQUEST_LOG": _request_log,
-    "SLOW_ROUTES": _slow_routes,
     "NODE_ID": _node,
     "COORDINATOR_ID": _member,
     "AGENT_SESSION": _session,

@@ -263,7 +263,7 @@ def _check_user_role(caller: Caller, method: str, rule: Rule) -> Allowed | Forbi
         return Forbidden(f"access denied for {caller.subject}: users are not allowed to call {method}")
     if _RANK[caller.role] < _RANK[rule.people]:
         return Forbidden(
-            f"user {caller.subject} has the {caller.role.value.lower()} role, but the method {method} requires the "
+            f"user {caller.subject} has the {caller.role.value.lower()} role, but this request requires the "
             f"{rule.people.value.lower()} role",
             "sign in as a user with that role" if caller.is_ci else "ask an admin for a token with the required role",
         )
@@ -282,8 +282,9 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     bound_to = ", ".join(caller.namespaces)
     if rule.reach is CallScope.CLUSTER:
         return Forbidden(
-            f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and cannot call the cluster-wide "
-            f"method {method}"
+            f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and cannot make requests "
+            "that concern the whole cluster",
+            "ask an admin to do this",
         )
     if facts.namespaces is None:
         return Forbidden(

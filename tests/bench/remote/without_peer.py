@@ -22,7 +22,7 @@ with cloudless.connect() as cluster:
 
 
 def time_status(laptop: Laptop, project: Project) -> float:
-    return _time_output(laptop, project, ("status",), "1 of 1 ready")
+    return _time_output(laptop, project, ("status",), f"\n{project.name} ")
 
 
 def time_plan(laptop: Laptop, project: Project) -> float:

@@ -77,18 +77,14 @@ def status() -> None:
     This command works without a quorum. Exits with 3 if the cluster is unavailable, and with 0 if it is ok or degraded.
     """
     connect_early()
-    from cloudless.cli.output.cluster_status import show_status
+    from cloudless.cli.output.cluster_status import finish_status, show_status
     from cloudless.client.operations.cluster.status import get_current_status
-    from cloudless.core.versions import UPGRADE_ROUTE, describe_unsupported_level, is_unsupported
 
     options = current()
     with options.client() as client:
         response = get_current_status(client)
     show_status(options, response)
-    if is_unsupported(response.feature_level):
-        click.echo(f"warning: {describe_unsupported_level(response.feature_level)}; {UPGRADE_ROUTE}", err=True)
-    if response.health == "unavailable":
-        click.get_current_context().exit(3)
+    finish_status(response)
 
 
 @cluster.command("members", cls=Command)

@@ -19,6 +19,7 @@ from cloudless.coordinator.api.state_access import (
     serialize_request,
     with_puts,
 )
+from cloudless.coordinator.identity.caller import may_see
 from cloudless.core import keys
 from cloudless.core.artifacts.artifact_catalog import StoredArtifact, find_artifact, list_artifacts, require_readable
 from cloudless.core.artifacts.backup_access import is_needed_for_commands
@@ -69,7 +70,8 @@ class ArtifactHandlers:
         kind = parse_artifact_kind(request.kind) if request.kind else None
         view = await self._access.read_view(request.read, context)
         published = (stored for stored in list_artifacts(view, request.namespace) if not stored.newest.pending)
-        matches = [stored for stored in published if kind in (None, stored.record.kind)]
+        visible = (stored for stored in published if may_see(stored.record.namespace))
+        matches = [stored for stored in visible if kind in (None, stored.record.kind)]
         uses = map_uses(view) if matches else {}
         artifacts = [to_artifact(view, stored, uses) for stored in matches]
         return pb.ListArtifactsResponse(header=self._access.header(), artifacts=artifacts)

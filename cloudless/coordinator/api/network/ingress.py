@@ -76,7 +76,7 @@ class IngressHandlers:
         routes_by_url = {
             route.host + route.path: route
             for route in list_routes(view)
-            if request.namespace in ("", route.workload.namespace)
+            if request.namespace in ("", route.workload.namespace) and may_see(route.workload.namespace)
         }
         page, token = paginate(list(routes_by_url), request.page_token, request.limit)
         nodes = list_nodes(view, restricted=bool(allowed_namespaces()))

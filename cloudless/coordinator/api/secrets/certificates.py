@@ -17,6 +17,7 @@ from cloudless.coordinator.api.state_access import (
     serialize_request,
     with_puts,
 )
+from cloudless.coordinator.identity.caller import may_see
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import encrypt_private_key
 from cloudless.core import keys
@@ -52,7 +53,7 @@ class CertificateHandlers:
         certificates = [
             info
             for info in _list_certificates(view, self._access.clock.wall_ms())
-            if request.namespace in ("", info.namespace)
+            if request.namespace in ("", info.namespace) and may_see(info.namespace)
         ]
         certificates.sort(key=lambda info: (not info.namespace, info.namespace, info.name))
         return pb.ListCertificatesResponse(header=self._access.header(), certificates=certificates)

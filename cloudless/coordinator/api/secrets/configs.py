@@ -9,7 +9,7 @@ from typing import Any
 
 from cloudless.coordinator.api.secrets.secret_version_store import VersionedValues
 from cloudless.coordinator.api.state_access import StateAccess, serialize_request
-from cloudless.coordinator.identity.caller import is_viewer
+from cloudless.coordinator.identity.caller import is_viewer, may_see
 from cloudless.core.compose_labels import SOURCE_CONFIG
 from cloudless.core.keys import Kind
 from cloudless.core.manifest.redaction.credential_redaction import redact_file
@@ -49,6 +49,7 @@ class ConfigHandlers:
         configs = [
             _to_message(stored, users.get((stored.record.namespace, stored.record.name), {}))
             for stored in list_secrets(view, request.namespace, Kind.CONFIG)
+            if may_see(stored.record.namespace)
         ]
         return pb.ListConfigsResponse(header=self._access.header(), configs=configs)
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.state_access import StateAccess, WriteDecision, check_revision, serialize_request
-from cloudless.coordinator.identity.caller import current_actor, require_allowed
+from cloudless.coordinator.identity.caller import current_actor, may_see, require_allowed
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.core import keys
 from cloudless.core.identity.authorization import Allowed, Caller, Forbidden
@@ -110,7 +110,9 @@ class RegistryLoginHandlers:
         self, request: pb.ListRegistryLoginsRequest, context: Any
     ) -> pb.ListRegistryLoginsResponse:
         view = await self._access.read_view(request.read, context)
-        logins = [_to_message(stored) for stored in list_logins(view, request.namespace)]
+        applicable = list_logins(view, request.namespace)
+        visible = (stored for stored in applicable if not stored.record.namespace or may_see(stored.record.namespace))
+        logins = [_to_message(stored) for stored in visible]
         return pb.ListRegistryLoginsResponse(header=self._access.header(), logins=logins)
 
     async def DeleteRegistryLogin(

@@ -11,6 +11,7 @@ from typing import Any
 from cloudless.coordinator.api.secrets.secret_store_preconditions import require_encryption
 from cloudless.coordinator.api.secrets.secret_version_store import VersionedValues
 from cloudless.coordinator.api.state_access import StateAccess, serialize_request
+from cloudless.coordinator.identity.caller import may_see
 from cloudless.coordinator.identity.certificate_issuer import Issuer
 from cloudless.coordinator.identity.secret_encryption import decrypt_secret_version
 from cloudless.core.keys import Kind
@@ -65,6 +66,7 @@ class SecretHandlers:
         secrets = [
             _to_message(stored, users.get((stored.record.namespace, stored.record.name), {}))
             for stored in list_secrets(view, request.namespace)
+            if may_see(stored.record.namespace)
         ]
         return pb.ListSecretsResponse(header=self._access.header(), secrets=secrets)
 

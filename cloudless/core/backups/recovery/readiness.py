@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from cloudless.core.backups.recovery import state_backups
@@ -44,16 +44,18 @@ class TargetRecovery:
     notes: list[str] = field(default_factory=list)
 
 
-def assess_targets(view: View, namespace: str = "", name: str = "") -> list[TargetRecovery]:
-    """Consider only the selected volumes. The result names no object outside `namespace`."""
+def assess_targets(
+    view: View, namespace: str = "", name: str = "", may_see: Callable[[str], bool] = lambda _: True
+) -> list[TargetRecovery]:
+    """Consider only the selected, visible volumes. The result names no object of another namespace."""
     selected = [
         volume
         for volume in catalog.list_volumes_with_data(view)
-        if namespace in ("", volume.namespace) and name in ("", volume.name)
+        if namespace in ("", volume.namespace) and name in ("", volume.name) and may_see(volume.namespace)
     ]
     opted_out = [volume for volume in selected if catalog.is_opted_out(view, volume.namespace, volume.name)]
     volumes = [volume for volume in selected if volume not in opted_out]
-    repositories = catalog.list_repositories(view, namespace, name)
+    repositories = [entry for entry in catalog.list_repositories(view, namespace, name) if may_see(entry.namespace)]
     storage_nodes = sorted({record.target for record in repositories if catalog.find_storage_node(record)})
     results = [_assess_target(view, target, volumes) for target in catalog.list_targets(view)] or [
         TargetRecovery(target=node, volume_count=len(volumes), notes=[_NODE_STORAGE_NOTE]) for node in storage_nodes

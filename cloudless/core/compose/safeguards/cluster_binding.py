@@ -38,7 +38,7 @@ def require_bound_cluster_or_drill(bindings: Sequence[ClusterBinding], binding_i
         if not bound_id:
             raise Conflict(
                 f"the cluster ID in {binding.source} is empty, so the project's cluster is unknown",
-                hint="set the ID that `cloudless status` shows, or pass the env file that sets it with --env-file",
+                hint="set the ID that `cloudless cluster status` shows, or pass the file that sets it with --env-file",
             )
         if bound_id.lower().removesuffix(DRILL_SUFFIX) != binding_id.lower().removesuffix(DRILL_SUFFIX):
             raise Conflict(

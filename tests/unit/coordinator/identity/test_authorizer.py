@@ -32,7 +32,7 @@ from cloudless.core.identity.authorization import BOOTSTRAP_PERIOD_MS, INITIAL_E
 from cloudless.core.identity.identity_uri import ANY_COORDINATOR, IdentityKind
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Denied, Unauthenticated, Unavailable
-from cloudless.rpc.v1 import agent_pb2, cluster_pb2, exec_pb2, objects_pb2, peer_pb2, workload_pb2
+from cloudless.rpc.v1 import agent_pb2, cluster_pb2, exec_pb2, objects_pb2, peer_pb2, usage_pb2, workload_pb2
 from tests.harness.builders import TestCluster
 from tests.unit.coordinator.identity.authorizer_fixtures import CLUSTER, DAY_MS, NOW_MS, OURS, THEIRS, build, enrol
 from tests.waiting import DEADLINE_S
@@ -419,7 +419,8 @@ async def test_namespaces_come_from_the_request_or_its_manifest_and_not_from_a_t
     await read_once(parse_inline, manifest, "")
     w = workload_pb2
     for name, message, expected in (
-        ("WorkloadService/ListWorkloads", w.ListWorkloadsRequest(), None),
+        ("WorkloadService/ListWorkloads", w.ListWorkloadsRequest(), ()),
+        ("UsageService/ReadTaskUsage", usage_pb2.ReadTaskUsageRequest(), None),
         ("WorkloadService/ListWorkloads", w.ListWorkloadsRequest(namespace="x"), ("x",)),
         ("WorkloadService/GetWorkload", w.GetWorkloadRequest(name="web"), ("default",)),
         ("TaskService/GetTask", w.GetTaskRequest(task_id="t1"), ()),

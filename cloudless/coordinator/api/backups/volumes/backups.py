@@ -14,7 +14,7 @@ from cloudless.coordinator.api.backups.volumes.recovery_key import (
 )
 from cloudless.coordinator.api.handler_context import HandlerContext
 from cloudless.coordinator.api.state_access import WriteDecision, serialize_request, with_puts
-from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer
+from cloudless.coordinator.identity.caller import allowed_namespaces, is_viewer, may_see
 from cloudless.core.backups.recovery import readiness, state_backups
 from cloudless.core.backups.volumes import catalog, hourly, placement, requests
 from cloudless.core.backups.volumes.default_backups import DEFAULT_POLICY
@@ -67,11 +67,14 @@ class VolumeBackupHandlers:
     ) -> pb.ListVolumeBackupsResponse:
         view = await self._access.read_view(request.read, context)
         namespace, volume, now_ms = request.namespace, request.volume, self._access.clock.wall_ms()
-        assignments = placement.list_assignments(view, now_ms, namespace, volume)
+        selected = placement.list_assignments(view, now_ms, namespace, volume)
+        assignments = [entry for entry in selected if may_see(entry.volume.namespace)]
         active = placement.map_active_policies(assignments)
-        repositories = catalog.list_repositories(view, namespace, volume)
+        repositories = [
+            entry for entry in catalog.list_repositories(view, namespace, volume) if may_see(entry.namespace)
+        ]
         repositories.sort(key=lambda repository: (repository.namespace, repository.volume, repository.created_at_ms))
-        recovery = readiness.assess_targets(view, namespace, volume) if request.include_recovery else []
+        recovery = readiness.assess_targets(view, namespace, volume, may_see) if request.include_recovery else []
         omitted = list_omitted_paths(view, namespace, volume) if namespace else []
         return pb.ListVolumeBackupsResponse(
             header=self._access.header(),
@@ -86,6 +89,7 @@ class VolumeBackupHandlers:
                 _describe_policy(policy)
                 for policy in (*catalog.list_policies(view), *_list_default_policies(assignments))
                 if _overlaps(policy.namespace, namespace) and _overlaps(policy.volume, volume)
+                if not policy.namespace or may_see(policy.namespace)
             ],
         )
 

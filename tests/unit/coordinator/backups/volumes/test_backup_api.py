@@ -287,3 +287,18 @@ async def test_the_scheduled_backup_can_be_started_early(tmp_path):
         await rig.call("RunVolumeBackup", namespace="default", volume="data", scheduled=True)
         await rig.settle()
         assert (len(rig.agents.backups), rig.repository.backup.requested) == (2, requested)
+
+
+@virtually
+async def test_without_a_namespace_a_restricted_user_gets_the_backups_of_their_own(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        await rig.protect()
+        await rig.put_volume("salaries", namespace="payroll")
+        await rig.call("EnableVolumeBackups", namespace="payroll", volume="salaries")
+        await rig.settle()
+        assert "payroll" in str(await rig.call("ListVolumeBackups", include_recovery=True))
+        act_as(Role.OPERATOR, "default")
+        listed = await rig.call("ListVolumeBackups", include_recovery=True)
+        assert [info.repository.volume for info in listed.repositories] == ["data"]
+        assert [target.volume_count for target in listed.recovery] == [1]
+        assert "payroll" not in str(listed)

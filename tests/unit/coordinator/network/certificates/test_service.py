@@ -8,8 +8,10 @@ from loguru import logger
 
 from cloudless.adapters.pki.server_certificates import new_key_pem
 from cloudless.coordinator.api.secrets.service import SecretHandlers
+from cloudless.coordinator.identity.caller import AuthenticatedCaller, set_current_caller
 from cloudless.core import keys
-from cloudless.core.model import RouteTls
+from cloudless.core.identity.authorization import Caller
+from cloudless.core.model import Role, RouteTls
 from cloudless.errors import Conflict, InvalidSpec, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.secret_pb2 import SetSecretRequest
@@ -96,3 +98,12 @@ async def test_every_coordinator_sends_proxies_the_same_hashes_of_the_newest_log
         assert bob == line
         assert await builder.build(rig.view) is built
         assert await rig.builder().build(rig.view) == built
+
+
+@virtually
+async def test_without_a_namespace_a_restricted_user_gets_their_own_certificates(tmp_path):
+    async with rigged(tmp_path) as rig:
+        await rig.route("a.shop.test")
+        await rig.route("b.shop.test", namespace="team")
+        set_current_caller(AuthenticatedCaller(Caller("ann", Role.VIEWER, ("team",)), None))
+        assert [info.name for info in (await rig.call("ListCertificates")).certificates] == ["b.shop.test"]
