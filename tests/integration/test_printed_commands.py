@@ -25,16 +25,12 @@ from tests.unit.cli.typed_commands import commands_in_blocks, spell_out
 pytestmark = pytest.mark.integration
 
 NOT_RUN = {
-    r"cloudless dev ": "manages its own cluster: test_dev_cluster",
     r"(coordinator|agent) (run|install|uninstall)": "starts a server or changes the host",
     r"cluster (bootstrap|join|leave|recover|replace|remove)|node (add|remove)": "changes the cluster's membership",
     r"cloudless (cluster create|upgrade|node (reboot|retire|move-data))": "needs hosts with SSH: the site scorecard",
     r" (login|logout|whoami|context|token|credential|identity|user|ca) ?": "needs authenticated users: test_tls",
     r"--data-dir|--preflight|cluster debug|upgrade": "inspects a host",
-    r"node cordon h1 h2 h3": "would leave no node for the tasks of the other commands",
-    r"cluster free-ports": "restarts the coordinators on other ports: test_free_ports",
     r"cloudless console": "opens a browser",
-    r"cloudless etcd ": "inspects this host and may download etcd: tests/unit/etcd",
     r"s3://|snapshot (save|restore|verify)": "needs a bucket or restores a member: test_backups",
     r"volume (adopt|get|release|move)": "needs a volume with data: tests/unit/coordinator/api/test_volumes.py",
     r"volume (protect|unprotect|failover|acknowledge)": "needs a volume and two nodes with Btrfs",
@@ -42,7 +38,6 @@ NOT_RUN = {
     r"volume clone|preview (enable|disable)": "needs a volume with a standby: test_protected_moves, the site scorecard",
     r"volume (un)?delete": "needs a volume with data: test_undelete",
     r"cloudless backup |volume export": "needs a volume with data and a cluster with TLS: test_volume_backups",
-    r"cluster resume": "prompts the user, and needs a recovered cluster: test_total_loss",
     r"notify (add|test|delete)": "names outside services, which tests must not contact",
     r"--encryption on|--rotate-keys": "needs hosts with WireGuard: the site scorecard",
     r"dns (add|adopt)": "needs a DNS provider: tests/processes/dns_zones",
@@ -56,7 +51,6 @@ NOT_RUN = {
     r"cloudless (compose|up|plan|ps|logs|exec|rollback|down)\b": "needs a project and Docker: test_compose_commands",
     r"(image|folder) push|volume import": "needs the user's files or images: test_pushed_images, test_claims",
     r"--acme-directory": "uses a public certificate authority, which tests must not contact",
-    r"-it? ": "is interactive: test_exec",
     r"port-forward": "runs until it is interrupted: test_exec",
 }
 ACCEPTED_EXIT_CODES = (0, 1, 5)
