@@ -75,7 +75,8 @@ def test_a_restricted_user_is_authorized_only_for_the_own_namespace(module, name
         path, is_namespaced = f"{service.full_name}/{method.name}", "namespace" in method.input_type.fields_by_name
         facts = find_facts(path, SimpleNamespace(namespace=namespace))
         decision = authorize(Caller("ann", Role.OPERATOR, ("shop",)), path, facts)
-        assert isinstance(decision, Allowed) == (is_namespaced and namespace == "shop"), path
+        is_own_list = method.name == "ListVolumeBackups" and not namespace  # the handler omits the other namespaces
+        assert isinstance(decision, Allowed) == (is_own_list or (is_namespaced and namespace == "shop")), path
 
 
 @virtually
