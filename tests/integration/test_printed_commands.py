@@ -43,6 +43,7 @@ NOT_RUN = {
     r"dns (add|adopt)": "needs a DNS provider: tests/processes/dns_zones",
     r"problem (un)?silence": "needs a current problem: tests/unit/coordinator/monitoring/problems/test_silences.py",
     r"image (update|notify)": "needs a registry and a notification destination: console/test_image_update",
+    r"--keep-releases": "needs a project with releases and pushed images",
     r"workload runs? ": "needs the user's job: test_runs",
     r"secret set": "prompts the user: tests/unit/coordinator/api/test_secrets.py",
     r"certificate (set|delete)|--acme-roots|logins\.txt": "needs the user's files and a cluster with TLS: test_tls",
