@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cloudless.core import feature_gates
 from cloudless.core.identity.authorization import CI_ROLES, has_expired
+from cloudless.core.identity.credential_lifecycle import list_usable_tokens
 from cloudless.core.identity.sessions import find_user
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.state.cluster_view import View, require_level
@@ -18,11 +19,7 @@ def compute_access_end_ms(view: View, name: str, role: Role, access_s: int | Non
     An admin's access has no end, because an admin could extend it.
     """
     if access_s is None:
-        user = find_user(view, name)
-        if user is None or role not in CI_ROLES:
-            return 0
-        require_unexpired(user, now_ms)
-        return user.access_ends_at_ms
+        return _find_current_end_ms(view, name, now_ms) if role in CI_ROLES else 0
     if access_s == 0:
         return 0
     if not 0 < access_s <= ACCESS_MAX_S:
@@ -31,6 +28,16 @@ def compute_access_end_ms(view: View, name: str, role: Role, access_s: int | Non
         raise InvalidSpec([FieldViolation("role", "only the access of a viewer or operator can expire")])
     require_level(view, "users with expiring access", feature_gates.SAFE_DEFAULTS)
     return now_ms + access_s * 1000
+
+
+def _find_current_end_ms(view: View, name: str, now_ms: int) -> int:
+    """Return the end for an existing user, or else the end in the newest open invitation."""
+    if (user := find_user(view, name)) is not None:
+        require_unexpired(user, now_ms)
+        return user.access_ends_at_ms
+    invitations = [token for token in list_usable_tokens(view, now_ms) if name in token.names]
+    newest = max(invitations, key=lambda token: token.created_at_ms, default=None)
+    return newest.access_ends_at_ms if newest else 0
 
 
 def require_unexpired(user: IdentityRecord, now_ms: int) -> None:

@@ -182,6 +182,14 @@ async def test_the_access_of_an_invited_user_ends_even_on_a_new_machine(team, ad
     await team.run("user invite dev --replace", code=DENIED)
 
 
+async def test_a_repeated_invitation_keeps_the_end_of_the_access(team, advance):
+    await team.run("user invite dev --bind shop --expires 30d")
+    await team.accept(await team.run("user invite dev"), "dev")
+    await team.run("whoami", "dev")
+    advance(30)
+    await team.run("whoami", "dev", code=DENIED)
+
+
 async def test_an_invitation_does_not_outlast_its_access(team, advance):
     token = await team.run("user invite dev --bind shop --expires 1d --ttl 7d")
     advance(1)
