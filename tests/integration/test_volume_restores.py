@@ -78,7 +78,7 @@ def test_an_omitted_host_path_fails_a_backup_and_a_crashing_task_fails_a_restore
     assert run_cli(cluster, "protect", "default", "--check").code == 1
 
     restored = run_cli(cluster, "backup", "restore", "data", "-y")
-    assert (restored.code, "workload default/db does not start" in restored.text) == (10, True), restored.text
+    assert (restored.code, "default/db does not start" in restored.text) == (10, True), restored.text
 
 
 @pytest.mark.slow

@@ -62,7 +62,8 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
         yield build_problem(
             "backup-not-copied",
             "",
-            f"the last backup is stored only on coordinator {holders[0]}, because copying failed: {status.copy_error}",
+            f"the last backup of the cluster state is stored only on coordinator {holders[0]}, because copying failed: "
+            f"{status.copy_error}",
             "Check the disks and connections of the other coordinators. The next scheduled backup tries again.",
             since_ms=status.last_success_at_ms,
         )

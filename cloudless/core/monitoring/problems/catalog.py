@@ -136,7 +136,7 @@ _BACKUPS = (
     ProblemKind("backup-missing", ERROR,
         "The last backup no longer exists, because its files were deleted or its coordinators were removed or rebuilt. "
         "This is a warning if scheduled backups are disabled."),
-    ProblemKind("backup-unavailable", WARNING, "The last backup is stored only on coordinators that are down."),
+    ProblemKind("backup-unavailable", WARNING, "Only coordinators that are down have the last state backup."),
     ProblemKind("backup-not-copied", WARNING, "The last backup could not be copied to any other coordinator."),
 )
 _VOLUME_BACKUPS = (

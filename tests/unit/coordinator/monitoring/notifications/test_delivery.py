@@ -63,7 +63,12 @@ async def test_a_power_cut_sends_one_notification_and_one_all_clear_to_a_webhook
     assert [message["type"] for message in webhook.messages] == ["failure", "success"]
     for receiver in (webhook, mailbox):
         assert receiver.titles == [f"cloudless: {OFFLINE}", f"cloudless: {RESOLVED}"]
-        for text in ("shop/db is waiting", "shop/redis", "coordinator h1 does not respond", "backup is unavailable"):
+        for text in (
+            "shop/db is waiting",
+            "shop/redis",
+            "coordinator h1 does not respond",
+            "backup of the cluster state",
+        ):
             assert text in receiver.messages[0]["message"]
 
 
