@@ -75,6 +75,7 @@ def invite(
     """
     from cloudless.cli.commands.token import build_join_command
     from cloudless.cli.output.formats import show_result
+    from cloudless.cli.output.object_views import now_ms
     from cloudless.client.operations.identity.users import invite_user, plan_invitation
 
     if ttl <= 0:
@@ -88,11 +89,13 @@ def invite(
         if not invitation.keeps_permissions:
             require_scope(role, namespaces, all_namespaces=all_namespaces)
             confirm_cloned_data(client, role, namespaces, share_data=share_data)
-        token = invite_user(client, invitation, ttl, access_s)
+        created = invite_user(client, invitation, ttl, access_s)
         command = build_join_command(client, options, role, (name,), "-")
-    document = {"name": name, "role": role, "namespaces": list(namespaces), "token": token, "command": command}
-    show_result(options, token, document)
+    document = {"name": name, "role": role, "namespaces": list(namespaces), "token": created.token, "command": command}
+    show_result(options, created.token, document)
     click.echo(f"Invited {name} as {role} for {', '.join(namespaces) or 'all namespaces'}.", err=True)
+    if access_s is None and created.access_ends_at_ms:
+        access_s = max(1, (created.access_ends_at_ms - now_ms()) // 1000)
     if access_s:
         click.echo(f"The access ends in {format_duration(access_s)}.", err=True)
     click.echo(
@@ -102,7 +105,10 @@ def invite(
     click.echo(f"To sign in, {name} runs `{command}` and enters the token.", err=True)
     if replace:
         scope = [word for namespace in namespaces for word in ("--bind", namespace)]
-        permissions = shlex.join(["--role", role, *(scope if scope or role == "admin" else ["--all-namespaces"])])
+        if not scope and role != "admin":
+            scope = ["--all-namespaces"]
+        expiry = ["--expires", format_duration(access_s)] if access_s else []
+        permissions = shlex.join(["--role", role, *scope, *expiry])
         click.echo(
             f"Until then, a machine on which {name} is signed in still works. To revoke it now, run `cloudless user "
             f"remove {name}`, and then `cloudless user invite {name} {permissions}`.",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cloudless.core import feature_gates
-from cloudless.core.identity.authorization import CI_ROLES, has_expired
+from cloudless.core.identity.authorization import RESTRICTABLE_ROLES, has_expired
 from cloudless.core.identity.credential_lifecycle import list_usable_tokens
 from cloudless.core.identity.sessions import find_user
 from cloudless.core.model import IdentityRecord, Role
@@ -19,12 +19,12 @@ def compute_access_end_ms(view: View, name: str, role: Role, access_s: int | Non
     An admin's access has no end, because an admin could extend it.
     """
     if access_s is None:
-        return _find_current_end_ms(view, name, now_ms) if role in CI_ROLES else 0
+        return _find_current_end_ms(view, name, now_ms) if role in RESTRICTABLE_ROLES else 0
     if access_s == 0:
         return 0
     if not 0 < access_s <= ACCESS_MAX_S:
         raise InvalidSpec([FieldViolation("access_s", "must be between 1 second and 3650 days")])
-    if role not in CI_ROLES:
+    if role not in RESTRICTABLE_ROLES:
         raise InvalidSpec([FieldViolation("role", "only the access of a viewer or operator can expire")])
     require_level(view, "users with expiring access", feature_gates.SAFE_DEFAULTS)
     return now_ms + access_s * 1000

@@ -83,7 +83,7 @@ BOOTSTRAP_PERIOD_MS = 3_600_000
 """Duration of the bootstrap period, during which the initial members may be started one after another."""
 INITIAL_ENROLLMENT_MS = 60_000
 """Initial members that start together all write their identity records within this time of the first record."""
-CI_ROLES = (Role.VIEWER, Role.OPERATOR)
+RESTRICTABLE_ROLES = (Role.VIEWER, Role.OPERATOR)
 _DENIED_TO_CI = {
     f"{PACKAGE}VolumeBackupService/DeleteVolumeBackups": "delete backups",
     f"{PACKAGE}VolumeBackupService/DisableVolumeBackups": "disable backups",
@@ -141,7 +141,7 @@ def authenticate_ci(name: str, record: IdentityRecord | None, key_hash: str, now
         reason = f"was revoked: {record.revoked_reason}" if record.revoked_reason else "was revoked"
     elif has_expired(record, now_ms):
         reason = "has expired"
-    elif record.role not in CI_ROLES or not record.namespaces:
+    elif record.role not in RESTRICTABLE_ROLES or not record.namespaces:
         reason = "is invalid, because it is not a viewer or operator that is bound to namespaces"
     else:
         return Caller(name, record.role, record.namespaces, is_ci=True)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from cloudless.core import keys
-from cloudless.core.identity.authorization import CI_ROLES, has_expired
+from cloudless.core.identity.authorization import RESTRICTABLE_ROLES, has_expired
 from cloudless.core.identity.credential_lifecycle import NAMES_MAX
 from cloudless.core.identity.identity_uri import IdentityKind
 from cloudless.core.model import IdentityRecord
@@ -35,7 +35,7 @@ def validate_credential(record: IdentityRecord) -> list[FieldViolation]:
         problems.append(
             FieldViolation("name", "must be 1 to 63 characters long and contain only a-z, 0-9, '-' and '.'")
         )
-    if record.role not in CI_ROLES:
+    if record.role not in RESTRICTABLE_ROLES:
         problems.append(FieldViolation("role", "must be viewer or operator"))
     if not 1_000 <= record.expires_at_ms - record.enrolled_at_ms <= TTL_MAX_S * 1000:
         problems.append(FieldViolation("ttl_s", f"must be between 1 and {TTL_MAX_S} seconds (365 days)"))

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from cloudless.core import keys
+from cloudless.core.identity.authorization import has_expired
 from cloudless.core.identity.credential_lifecycle import (
     TOKEN_REVOCATIONS_MAX,
     check_token_lists,
@@ -13,10 +14,11 @@ from cloudless.core.identity.credential_lifecycle import (
     list_usable_tokens,
     plan_token_revocation,
 )
-from cloudless.core.identity.identity_uri import IdentityKind
-from cloudless.core.identity.session_lifecycle import plan_invitation_deletion
-from cloudless.core.identity.sessions import find_user
-from cloudless.core.model import IdentityRecord, Role
+from cloudless.core.identity.identity_uri import IdentityKind, kind_of
+from cloudless.core.identity.join_tokens import has_exact_name
+from cloudless.core.identity.session_lifecycle import plan_invitation_deletion, plan_session_deletion
+from cloudless.core.identity.sessions import find_user, list_sessions
+from cloudless.core.model import IdentityRecord, Role, TokenRecord
 from cloudless.core.name_patterns import NAME_PATTERN
 from cloudless.core.plan import Change, Precondition, PutRecord, merge_changes
 from cloudless.core.state.cluster_view import View
@@ -36,8 +38,8 @@ class Grant:
     ends_at_ms: int = 0
 
     @classmethod
-    def of(cls, user: IdentityRecord) -> Grant:
-        return cls(user.role, tuple(sorted(user.namespaces)), user.access_ends_at_ms)
+    def of(cls, record: IdentityRecord | TokenRecord) -> Grant:
+        return cls(record.role, tuple(sorted(record.namespaces)), record.access_ends_at_ms)
 
     def __str__(self) -> str:
         until = f" until {format_backup_time(self.ends_at_ms)}" if self.ends_at_ms else ""
@@ -102,7 +104,8 @@ def plan_user(view: View, name: str, grant: Grant, creator: str, now_ms: int) ->
         console_only=True,
         access_ends_at_ms=grant.ends_at_ms,
     )
-    return user, merge_changes(_plan_put(view, user), *_plan_token_revocations(view, name, now_ms))
+    revocations = _plan_revocations(view, name, _list_created_tokens(view, name, now_ms), now_ms)
+    return user, merge_changes(_plan_put(view, user), revocations)
 
 
 def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change | None:
@@ -111,10 +114,16 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
     if Grant.of(user) == grant:
         return None
     changed = replace(user, role=grant.role, namespaces=grant.namespaces, access_ends_at_ms=grant.ends_at_ms)
-    change = _plan_put(view, changed)
+    is_demotion = user.role is Role.ADMIN and grant.role is not Role.ADMIN
+    created = _list_created_tokens(view, name, now_ms) if is_demotion else []
+    revocations = _plan_revocations(view, name, [*created, *_list_other_offers(view, name, grant, now_ms)], now_ms)
+    change = merge_changes(_plan_put(view, changed), revocations)
+    if has_expired(user, now_ms):  # An admin cannot list these sessions, so they must not become valid again.
+        sessions = [session for session in list_sessions(view) if session.user == name]
+        change = merge_changes(change, plan_session_deletion(view, sessions))
     if grant.role is Role.ADMIN:
         return merge_changes(change, plan_invitation_deletion(view, name, now_ms))
-    if user.role is not Role.ADMIN:
+    if not is_demotion:
         return change
     admin_guard = guard_remaining_admin(view, user)
     if admin_guard is None:
@@ -122,16 +131,26 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
             f"cannot change the role of {name}, because no other admin has a certificate",
             hint="first enroll another admin with a token",
         )
-    return merge_changes(change, Change(preconditions=admin_guard), *_plan_token_revocations(view, name, now_ms))
+    return merge_changes(change, Change(preconditions=admin_guard))
 
 
-def _plan_token_revocations(view: View, name: str, now_ms: int) -> list[Change]:
-    """Revoke the join tokens with which a former admin could regain the admin role."""
-    usable = (token for token in list_usable_tokens(view, now_ms) if token.created_by == f"{_KIND}/{name}")
-    changes = [change for token in usable if (change := plan_token_revocation(view, token.id, now_ms)[1])]
+def _list_created_tokens(view: View, name: str, now_ms: int) -> list[str]:
+    """Return the IDs of the join tokens with which a former admin could regain the admin role."""
+    return [token.id for token in list_usable_tokens(view, now_ms) if token.created_by == f"{_KIND}/{name}"]
+
+
+def _list_other_offers(view: View, name: str, grant: Grant, now_ms: int) -> list[str]:
+    """Return the IDs of the invitations with which the user could replace `grant` with other permissions."""
+    tokens = (token for token in list_usable_tokens(view, now_ms) if kind_of(token.role) is IdentityKind.PERSON)
+    return [token.id for token in tokens if has_exact_name(token, name) and Grant.of(token) != grant]
+
+
+def _plan_revocations(view: View, name: str, token_ids: Sequence[str], now_ms: int) -> Change:
+    planned = (plan_token_revocation(view, token_id, now_ms)[1] for token_id in dict.fromkeys(token_ids))
+    changes = [change for change in planned if change]
     if len(changes) > TOKEN_REVOCATIONS_MAX:
-        raise Conflict(f"user {name} has created {len(changes)} tokens that are still valid", hint="revoke them first")
-    return changes
+        raise Conflict(f"user {name} has {len(changes)} tokens that are still valid", hint="revoke them first")
+    return merge_changes(*changes)
 
 
 def _plan_put(view: View, user: IdentityRecord) -> Change:

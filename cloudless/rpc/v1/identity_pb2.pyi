@@ -566,10 +566,13 @@ class CreateTokenResponse(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    ACCESS_ENDS_AT_MS_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     """The token. It is not stored and cannot be retrieved later. If you lose it, create a new token."""
     id: _builtins.str
     expires_at_ms: _builtins.int
+    access_ends_at_ms: _builtins.int
+    """When the access of the user who enrolls ends, or 0 if it has no end."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     def __init__(
@@ -579,10 +582,11 @@ class CreateTokenResponse(_message.Message):
         token: _builtins.str = ...,
         id: _builtins.str = ...,
         expires_at_ms: _builtins.int = ...,
+        access_ends_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "header", b"header", "id", b"id", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_ends_at_ms", b"access_ends_at_ms", "expires_at_ms", b"expires_at_ms", "header", b"header", "id", b"id", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,6 +1,5 @@
 // The dialogs with which an admin adds users, changes their roles and removes them.
 
-import { get } from "../api.js";
 import { moment } from "../format.js";
 import { rejection } from "../operations/requests.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
@@ -39,17 +38,6 @@ function buildExpiryField(accessEndsAtMs) {
   return { name: "expiry", label: "Access expires", type: "select", options, value };
 }
 
-// Coordinators of an older release would ignore the duration.
-async function toAccessS(expiry) {
-  if (expiry === "keep") return undefined;
-  if (expiry === "0") return expiry;
-  const { featureLevel } = await get("/v1/cluster/status");
-  if (featureLevel.localeCompare("0.15", "en", { numeric: true }) < 0) {
-    throw rejection("Access can expire only after the cluster's upgrade to 0.15 has been finished.");
-  }
-  return expiry;
-}
-
 function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessEndsAtMs } = {}) {
   return [
     { name: "role", label: "Role", type: "select", options: ROLES, value: role },
@@ -62,9 +50,11 @@ function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessEndsAtMs
   ];
 }
 
-async function toGrant({ role, namespaces: text, expiry, shareData }) {
+async function toGrant({ role, namespaces: text, expiry, shareData }, { accessEndsAtMs } = {}) {
   if (role === "ROLE_ADMIN" && expiry !== "0") throw rejection("An admin's access cannot expire. Select Never.");
-  const accessS = await toAccessS(expiry);
+  // Coordinators of the previous release reject the field, so it is sent only to change the end.
+  const isUnchanged = expiry === (Number(accessEndsAtMs) ? "keep" : "0");
+  const accessS = isUnchanged ? undefined : expiry;
   if (text.trim() === "*") return { role, namespaces: [], accessS };
   const namespaces = text.split(/[\s,]+/).filter(Boolean);
   if (!namespaces.length && role !== "ROLE_ADMIN") {
@@ -100,7 +90,7 @@ export function changeRole({ record, revision }, onDone) {
       `The current role is ${describeAccess(record)}. The change applies immediately, in the console and in the CLI.`,
       ...(record.role === "ROLE_ADMIN" ? ["This user's unused tokens and invitations will stop working."] : []),
     ],
-    request: async (values) => ["PUT", userPath(record.name), await toGrant(values)],
+    request: async (values) => ["PUT", userPath(record.name), await toGrant(values, record)],
   });
 }
 

@@ -15,7 +15,7 @@ from cloudless.rpc.v1.objects_pb2 import ROLE_AGENT, ROLE_COORDINATOR, Role
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
     from cloudless.rpc.v1.common_pb2 import ReadOptions
-    from cloudless.rpc.v1.identity_pb2 import Token
+    from cloudless.rpc.v1.identity_pb2 import CreateTokenResponse, Token
 
 ACTIVE, INVITED, REMOVED = "active", "invited", "removed"
 _KIND = "person"
@@ -97,7 +97,7 @@ def plan_invitation(
     return Invitation(name, role, tuple(namespaces), keeps_permissions, existing.invitations)
 
 
-def invite_user(client: Client, invitation: Invitation, ttl_s: int, access_s: int | None = None) -> str:
+def invite_user(client: Client, invitation: Invitation, ttl_s: int, access_s: int | None = None) -> CreateTokenResponse:
     """Return the new token, and revoke the earlier invitations that are for this user alone."""
     name, role, namespaces = invitation.name, invitation.role, invitation.namespaces
     created = create_token(
@@ -106,7 +106,7 @@ def invite_user(client: Client, invitation: Invitation, ttl_s: int, access_s: in
     for token in invitation.pending:
         if len(token.names) == 1:
             revoke_token(client, token.id)
-    return created.token
+    return created
 
 
 def remove_user(client: Client, user: User, reason: str = "") -> None:

@@ -67,6 +67,7 @@ class IdentityAdmin:
             record = _limit_access(view, requested, read_access_s(request))
             event = self._access.event("TokenCreated", f"token/{token.id}", _describe_token(record))
             answer = {"id": token.id, "sealed": encrypted, "expires_at_ms": record.expires_at_ms}
+            answer["access_ends_at_ms"] = record.access_ends_at_ms
             return WriteDecision(with_puts(_plan_token(view, record), event), answer)
 
         written = await self._access.write(request.options, serialize_request(request), decide, context)
@@ -77,6 +78,7 @@ class IdentityAdmin:
             token=text,
             id=answer["id"],
             expires_at_ms=answer["expires_at_ms"],
+            access_ends_at_ms=answer.get("access_ends_at_ms", 0),
         )
 
     def _build_token(self, request: pb.CreateTokenRequest, token: Token) -> TokenRecord:

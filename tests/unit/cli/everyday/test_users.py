@@ -200,3 +200,15 @@ async def test_a_cluster_that_would_ignore_the_duration_gets_no_request(team, mo
     monkeypatch.setattr(access_expiry, "has_feature_level", lambda *_: False)
     await team.run("user invite dev --bind shop --expires 1d", code=5)
     assert list(await team.list_users()) == ["root"]
+
+
+async def test_the_advice_for_a_lost_machine_keeps_the_end_of_the_access(team, advance):
+    await team.accept(await team.run("user invite dev --bind shop --expires 30d"), "dev")
+    await team.run("user invite dev --replace")
+    removal, invitation = re.findall(r"`cloudless (user [^`]+)`", team.stderr)
+    await team.run(f"{removal} -y")
+    await team.accept(await team.run(invitation), "new")
+    advance(29)
+    await team.run("whoami", "new")
+    advance(30)
+    await team.run("whoami", "new", code=DENIED)

@@ -50,3 +50,25 @@ async def test_an_admin_has_no_end(site):
     await site.sign_in(accessS=600)
     await site.admin.call("PUT", ANA, {"role": "ROLE_ADMIN"})
     assert find_user(site.view, "ana").access_ends_at_ms == 0
+
+
+async def test_an_extension_does_not_revive_the_sessions_of_expired_access(site):
+    ana = await site.sign_in(accessS=600)
+    await site.admin.call("PUT", ANA, {**VIEWER, "accessS": 900})
+    assert await ana.is_signed_in()
+    site.advance(900)
+    await site.admin.call("PUT", ANA, {**VIEWER, "accessS": 600})
+    assert not await ana.is_signed_in()
+
+
+@pytest.mark.parametrize(
+    ("grant", "is_usable"),
+    [(VIEWER, False), ({"role": "ROLE_OPERATOR", "accessS": 600}, False), ({"role": "ROLE_OPERATOR"}, True)],
+)
+async def test_a_role_change_revokes_an_invitation_with_other_permissions(site, grant, is_usable):
+    await site.sign_in()
+    await site.admin.call("POST", "/v1/tokens", {"role": "ROLE_OPERATOR", "names": ["ana"]})
+    await site.admin.call("POST", "/v1/tokens", {"role": "ROLE_OPERATOR", "names": ["bob"]})
+    await site.admin.call("PUT", ANA, grant)
+    usable = {entry.record.names: not entry.record.revoked_at_ms for entry in site.view.tokens.values()}
+    assert (usable["ana",], usable["bob",]) == (is_usable, True)
