@@ -20,7 +20,7 @@ class QuickStartProject(Project):
         shutil.copytree(Path(__file__).with_name("quick_start_app"), self.directory)
         shutil.copy(find_busybox(), self.directory / "busybox")
         page = (ROOT / "docs/start/tutorial.md").read_text()
-        (self.directory / "compose.yaml").write_text(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
+        (self.directory / "compose.yaml").write_text(re.search(r"```yaml.*?\n(.*?)```", page, re.DOTALL)[1])
         # Without its volume, the old web container keeps serving during a bad release, which the rows check.
         replace_text(self.directory / "compose.yaml", '    volumes: ["uploads:/app/uploads"]\n', "")
         replace_text(self.directory / "compose.yaml", "  uploads:\n", "")
