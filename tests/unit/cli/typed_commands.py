@@ -12,7 +12,7 @@ from cloudless.cli.main import cli
 _BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)
 _INNER = re.compile(r"\$\([^()]*\)")
 # At the beginning, after a pipe or within `$(…)`, with variables before it; up to a comment, a pipe or a redirection.
-_TYPED = re.compile(r"(?:^|\|\s|\$\()\s*(?:[A-Z_]+=\S+\s+)*(cloudless\s[^#>;&()]*?)(?=$|\s\||[#>;&)])", re.MULTILINE)
+_TYPED = re.compile(r"(?:^|\|\s|\$\()\s*(?:[A-Z_]+=\S+\s+)*(cloudless\s[^#>;&()]*?)(?=$|\s[|<]|[#>;&)])", re.MULTILINE)
 
 
 def commands_in_blocks(text: str) -> set[str]:
