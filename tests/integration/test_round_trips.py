@@ -18,7 +18,7 @@ DEPTHS = {
     ("exec", "-T", "s0", "true"): 2,
     ("compose", "cp", "compose.yaml", "s0:/copy"): 2,
     ("compose", "cp", "s0:/copy", "copy"): 2,
-    ("status",): 1,
+    ("status",): 2,
     ("backup", "list"): 1,
     ("-c", LIBRARY_CALL): 1,
 }

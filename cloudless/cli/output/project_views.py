@@ -65,7 +65,12 @@ def _assess_health(project: ProjectOverview, status: GetStatusResponse) -> str:
     health = min(findings, key=_HEALTH_BY_URGENCY.index)
     if health == "stopped" and any(service.running for service in project.services):
         return "partly stopped"
-    return "unknown" if health == "healthy" and status.cluster_problems_omitted else health
+    if health != "healthy":
+        return health
+    if project.preview_of:  # The status omits the problems of previews.
+        return "running"
+    has_failed_rule = any(problem.kind == "rule-failed" for problem in status.cluster_problems)
+    return "unknown" if has_failed_rule or status.cluster_problems_omitted else health
 
 
 def _assess_service(service: ServiceOverview) -> str:

@@ -79,6 +79,7 @@ def test_three_projects_fit_in_80_columns(coordinator):
     ("fields", "expected"),
     [
         ({"services": []}, "no services"),
+        ({"preview_of": "production"}, "running"),
         ({"services": [WEB, {"state": "PENDING", "restarting": 1}]}, "failing"),
         ({"services": [WEB, {"state": "COMPLETED"}]}, "healthy"),
         ({"services": [WEB, {"state": "SCHEDULED", "last_run_failed": True}]}, "degraded"),
@@ -117,8 +118,9 @@ def test_a_problem_changes_the_health_of_its_project_only(coordinator, problem, 
     assert (find_row(result, "shop"), find_row(result, "shop-2")) == (expected, "healthy")
 
 
-def test_an_incomplete_list_of_problems_confirms_no_health(coordinator):
-    serve(coordinator, project(), cluster_problems_omitted=1)
+@pytest.mark.parametrize("fields", [{"cluster_problems_omitted": 1}, {"cluster_problems": [{"kind": "rule-failed"}]}])
+def test_an_incomplete_list_of_problems_confirms_no_health(coordinator, fields):
+    serve(coordinator, project(), **fields)
     assert find_row(run(coordinator.address, "status"), "shop") == "unknown"
 
 
@@ -168,6 +170,7 @@ def test_the_projects_come_from_the_coordinator_with_current_state(coordinator):
     finally:
         isolated.stop()
     assert (result.exit_code, find_row(result, "shop")) == (0, "healthy")
+    assert len(isolated.requests) == 1
 
 
 def test_a_restricted_user_sees_their_projects_on_a_0_14_coordinator(coordinator):

@@ -1,14 +1,13 @@
-"""Read the problems, projects and nodes of the cluster in one round trip, for `cloudless status`."""
+"""Read the problems, projects and nodes of the cluster for `cloudless status`."""
 
 from __future__ import annotations
 
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 from cloudless.client.identity.allowed_namespaces import list_bound_namespaces
-from cloudless.client.operations.cluster.status import get_status, replace_stale_status
+from cloudless.client.operations.cluster.status import get_current_status
 from cloudless.client.operations.nodes import list_nodes, read_node_usage
 from cloudless.client.transport.concurrency import map_concurrently, start_in_thread
 from cloudless.client.transport.pagination import pages
@@ -34,18 +33,8 @@ class Inventory:
 def read_overview(client: Client, read: ReadOptions | None = None) -> tuple[GetStatusResponse, Inventory]:
     """Return the status and the inventory. Keep `client` open until the reads finish. The default needs no quorum."""
     read = read or ReadOptions(consistency=CONSISTENCY_STALE)
-    inventory = _start_reads(client, read)
-    first_status = get_status(client)
-    lists: list[Future[Any]] = [inventory.projects, inventory.nodes]
-    wait(lists)  # A response makes its coordinator the preferred one again.
-    status = replace_stale_status(client, first_status)
-    if status.header.coordinator_id != first_status.header.coordinator_id:
-        inventory = _start_reads(client, read)
-    return status, inventory
-
-
-def _start_reads(client: Client, read: ReadOptions) -> Inventory:
-    return Inventory(
+    status = get_current_status(client)  # This selects a coordinator that responds and has the current state.
+    return status, Inventory(
         projects=start_in_thread(_list_visible_projects, client, read),
         nodes=start_in_thread(list_nodes, client, read=read),
         usage=start_in_thread(read_node_usage, client, read=read),

@@ -22,11 +22,8 @@ def get_status(client: Client) -> GetStatusResponse:
 
 
 def get_current_status(client: Client) -> GetStatusResponse:
-    return replace_stale_status(client, get_status(client))
-
-
-def replace_stale_status(client: Client, status: GetStatusResponse) -> GetStatusResponse:
     """Prefer a coordinator with current state. One that has lost its disk or its peers reports a false outage."""
+    status = get_status(client)
     for _ in client.addresses[1:]:
         if status.header.staleness_s <= STALENESS_MAX_S:
             break
