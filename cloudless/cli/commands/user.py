@@ -97,7 +97,7 @@ def invite(
     if access_s is None and created.access_ends_at_ms:
         access_s = max(1, (created.access_ends_at_ms - now_ms()) // 1000)
     if access_s:
-        click.echo(f"The access ends in {format_duration(access_s)}.", err=True)
+        click.echo(f"The access that this invitation grants ends in {format_duration(access_s)}.", err=True)
     click.echo(
         f"Next: send {name} the token privately. It is valid for {format_duration(min(ttl, access_s or ttl))}.",
         err=True,
@@ -110,8 +110,8 @@ def invite(
         expiry = ["--expires", format_duration(access_s)] if access_s else []
         permissions = shlex.join(["--role", role, *scope, *expiry])
         click.echo(
-            f"Until then, a machine on which {name} is signed in still works. To revoke it now, run `cloudless user "
-            f"remove {name}`, and then `cloudless user invite {name} {permissions}`.",
+            f"Until then, a machine on which {name} is signed in keeps its current access. To revoke it now, run "
+            f"`cloudless user remove {name}`, and then `cloudless user invite {name} {permissions}`.",
             err=True,
         )
 

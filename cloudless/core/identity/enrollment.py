@@ -235,6 +235,8 @@ def _token_error(
 
 def _new_token_hint(token: TokenRecord) -> str:
     """Return a hint that shows how to create a replacement for an unusable join token."""
+    if token.access_ends_at_ms:  # `token create` would grant access without an end.
+        return "ask an admin to invite you again with `cloudless user invite` and `--expires`"
     flags = [f"--role {token.role.value.lower()}"]
     flags += [f"--name '{name}'" if name.endswith("*") else f"--name {name}" for name in token.names]
     flags += [f"--bind {namespace}" for namespace in token.namespaces]

@@ -104,8 +104,8 @@ def plan_user(view: View, name: str, grant: Grant, creator: str, now_ms: int) ->
         console_only=True,
         access_ends_at_ms=grant.ends_at_ms,
     )
-    revocations = _plan_revocations(view, name, _list_created_tokens(view, name, now_ms), now_ms)
-    return user, merge_changes(_plan_put(view, user), revocations)
+    token_ids = [*_list_created_tokens(view, name, now_ms), *_list_other_offers(view, name, grant, now_ms)]
+    return user, merge_changes(_plan_put(view, user), _plan_revocations(view, name, token_ids, now_ms))
 
 
 def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change | None:

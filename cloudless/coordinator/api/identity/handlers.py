@@ -196,8 +196,13 @@ class IdentityAdmin:
 
 def _limit_access(view: View, token: TokenRecord, access_s: int | None) -> TokenRecord:
     """Set the end of the access that the token grants. The token itself expires no later."""
-    name = token.names[0] if len(token.names) == 1 else ""
-    ends_at_ms = compute_access_end_ms(view, name, token.role, access_s, token.created_at_ms)
+    names = token.names or ("",)
+    ends_ms = {compute_access_end_ms(view, name, token.role, access_s, token.created_at_ms) for name in names}
+    if len(ends_ms) > 1:
+        raise InvalidSpec(
+            [FieldViolation("names", "the access of these users ends at different times; invite each separately")]
+        )
+    (ends_at_ms,) = ends_ms
     if not ends_at_ms:
         return token
     return replace(token, access_ends_at_ms=ends_at_ms, expires_at_ms=min(token.expires_at_ms, ends_at_ms))

@@ -194,6 +194,7 @@ async def test_an_invitation_does_not_outlast_its_access(team, advance):
     token = await team.run("user invite dev --bind shop --expires 1d --ttl 7d")
     advance(1)
     await team.accept(token, "dev", code=DENIED)
+    assert "--expires" in team.stderr
 
 
 async def test_a_cluster_that_would_ignore_the_duration_gets_no_request(team, monkeypatch):

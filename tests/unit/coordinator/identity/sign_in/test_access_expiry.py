@@ -72,3 +72,14 @@ async def test_a_role_change_revokes_an_invitation_with_other_permissions(site, 
     await site.admin.call("PUT", ANA, grant)
     usable = {entry.record.names: not entry.record.revoked_at_ms for entry in site.view.tokens.values()}
     assert (usable["ana",], usable["bob",]) == (is_usable, True)
+
+
+async def test_a_new_user_cannot_accept_an_earlier_invitation_with_other_permissions(site):
+    token = await site.admin.call("POST", "/v1/tokens", {"role": "ROLE_OPERATOR", "names": ["ana"]})
+    await site.sign_in(accessS=600)
+    assert site.view.tokens[token["id"]].record.revoked_at_ms
+
+
+async def test_a_token_for_several_users_does_not_remove_the_end_of_one(site):
+    await site.sign_in(accessS=600)
+    await site.admin.call("POST", "/v1/tokens", {**VIEWER, "names": ["ana", "bob"]}, status=400)
