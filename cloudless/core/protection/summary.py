@@ -100,12 +100,12 @@ def _list_standby_gaps(view: View, namespace: str, voter_count: int) -> Iterator
         yield obstacle
         return
     settings = get_namespace_settings(view, namespace)
-    advice = f"run `cloudless protect {namespace}{' --standbys' if settings.standbys_declined else ''}`"
+    command = f"`cloudless protect {namespace}{' --standbys' if settings.standbys_declined else ''}`"
     if settings.volume_protection is None:
-        yield f"later volumes get no standby; {advice}"
+        yield f"later volumes get no standby; run {command}"
     for standby in plan_standbys(view, namespace, settings.excluded_volumes):
         if standby.action != KEEP:
-            reason = standby.reason or advice
+            reason = standby.reason or f"give it a standby with automatic failover ({command})"
             yield f"volume {', '.join(standby.volumes)} has no automatic failover: {reason}"
 
 

@@ -63,11 +63,12 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
     yield from ((result, note) for note in recovery.notes)
     if not recovery.recovery_point_ms:
         return
+    advice = f"enable backups to a target (`cloudless protect {namespace}`)"
     if _loses_all_volumes(view, namespace):
-        yield NO, f"no volume of the project has a backup in a target; run `cloudless protect {namespace}`"
+        yield NO, f"no volume of the project has a backup in a target; {advice}"
         return
     if not recovery.volume_count and catalog.is_opted_out(view, namespace, ""):
-        yield PARTLY, f"the whole project is opted out of backups; run `cloudless protect {namespace}`"
+        yield PARTLY, f"the whole project is opted out of backups; {advice}"
         return
     if recovery.state_saved_at_ms < find_last_change_ms(view, namespace):
         yield PARTLY, "the latest changes to the project's settings, secrets, images or folders are not stored yet"
@@ -80,7 +81,7 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
         yield YES, f"{guarantee}, unless the credentials may change the bucket's settings"
     volumes = (volume for volume in catalog.list_volumes_with_data(view) if volume.namespace == namespace)
     if names := ", ".join(volume.name for volume in volumes if find_replay_error(view, volume)):
-        yield PARTLY, f"the log of volume {names} cannot be replayed, so you would have to restore a backup with --id"
+        yield PARTLY, f"the log of volume {names} cannot be replayed, so you would have to restore a backup (`--id ID`)"
         return  # The recovery point includes that log.
     age = format_age(recovery.recovery_point_ms, now_ms)
     restorable = list(describe_restorable(view, namespace, now_ms))

@@ -199,7 +199,7 @@ def _find_hostnames(view: View, request: UndeleteRequest, node_id: str, source_i
 def _explain_choices(request: UndeleteRequest, source: VolumeStatus) -> str:
     undelete = f"cloudless volume undelete {qualified(request.namespace, request.name)} --id {source.id}"
     if request.new_name != request.name:
-        return "choose another name for --as"
+        return "choose another name (`--as NAME`)"
     return (
         f"to keep both, run `{undelete} --as NAME`. "
         "To replace the existing volume, stop its workloads (for Compose, `cloudless compose down`), then run "

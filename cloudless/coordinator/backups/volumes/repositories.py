@@ -176,7 +176,7 @@ class Repositories:
         if not batches or batches[-1].stream.archived_until_ms < expected_ms:
             raise BackupError(
                 f"{REPLAY_ERROR}: the write-ahead log of volume {record.volume} is missing from target {record.target}",
-                hint="select an earlier time, or restore a backup without its log with --id",
+                hint="select an earlier time, or restore a backup without its log (`--id ID`)",
             )
         image, ids = self.grant_image(record.namespace, stream.image), [batch.snapshot.id for batch in batches]
         async with self.grant(archive, node_id, writable=False) as access:

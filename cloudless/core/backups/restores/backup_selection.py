@@ -206,7 +206,7 @@ def _select_usable(view: View, name: str, backups: Sequence[Backup], hint: str) 
         if not reason:
             return backup, skipped[:CHOICES_MAX]
         skipped.append(f"{backup.label} was skipped because {reason}")
-    raise Conflict(f"volume {name} has no usable backup: {skipped[0]}", hint=f"{hint}, and select a backup with --id")
+    raise Conflict(f"volume {name} has no usable backup: {skipped[0]}", hint=f"{hint}, and select a backup (`--id ID`)")
 
 
 def _select_history(view: View, namespace: str, name: str, backups: Sequence[Backup]) -> list[Backup]:
@@ -233,7 +233,7 @@ def _select_history(view: View, namespace: str, name: str, backups: Sequence[Bac
     raise Conflict(
         f"volume {name} was deleted or replaced in the past, so its newest backup may not contain the data that you "
         f"want. The candidates are {choices}",
-        hint=f"select a backup with --id ID or --at TIME; {_format_list_hint(namespace, name)}",
+        hint=f"select a backup (`--id ID` or `--at TIME`); {_format_list_hint(namespace, name)}",
     )
 
 

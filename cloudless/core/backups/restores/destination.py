@@ -81,7 +81,8 @@ def _require_colocation(namespace: str, names: Sequence[str], locations: dict[st
         if name not in names and location != node_id:
             raise Conflict(
                 f"volume {names[0]} must be on the same node as volume {name}, which is on node {location}",
-                hint=f"omit --node, or first run `cloudless volume move {qualified(namespace, name)} --to {node_id}`",
+                hint="let the cluster choose the node, or first run "
+                f"`cloudless volume move {qualified(namespace, name)} --to {node_id}`",
             )
 
 

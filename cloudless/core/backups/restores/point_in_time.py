@@ -49,11 +49,11 @@ def select_point(view: View, namespace: str, name: str, at_ms: int, now_ms: int)
     later = [period for period in periods if period.from_ms > target_ms]
     if earlier and not is_backup_time and (later or get_window_s(view, namespace, name)):
         times_ms = [max(earlier[-1].until_ms, backup.snapshot.captured_at_ms), *(p.from_ms for p in later[:1])]
-        choices = " or ".join(f"--at '{format_backup_time(time_ms)}'" for time_ms in times_ms)
+        choices = " or ".join(map(format_backup_time, times_ms))
         raise Conflict(
             f"cannot restore volume {name} to {format_backup_time(target_ms)}, because its archived log "
             + ("has a gap at that time" if later else "does not reach that time"),
-            hint=f"use the nearest possible time: {choices}",
+            hint=f"use the nearest possible time (`--at TIME`): {choices}",
         )
     if periods and not is_backup_time:
         warnings.append(f"the archived log of volume {name} does not cover that time, so an earlier backup is used")
@@ -87,7 +87,7 @@ def _require_past(name: str, at_ms: int, now_ms: int) -> None:
     if at_ms > now_ms + FUTURE_MAX_MS and not is_end_of_today:
         raise Conflict(
             f"cannot restore volume {name} to a future time; it is now {format_backup_time(now_ms)}",
-            hint="give the time in UTC, append your offset such as +01:00, or give an age such as 20m",
+            hint="select an earlier time (`--at` takes a time in UTC, an offset such as +01:00, or an age such as 20m)",
         )
 
 

@@ -113,7 +113,7 @@ def require_restorable(view: View, namespace: str, names: list[str]) -> None:
         if keys.volume(namespace, name) in view.quarantined or find_drive_volume(view, namespace, name) is not None:
             raise Conflict(
                 f"cannot restore volume {name}: the volume is on a network drive, or its record cannot be read",
-                hint="pass --as NAME to restore the backup as a new volume",
+                hint="restore the backup as a new volume (`--as NAME`)",
             )
     for record in list_related_volumes(view, namespace, names):
         operation = find_blocking_operation(record, VolumeRequest.RESTORE)

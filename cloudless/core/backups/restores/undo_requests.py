@@ -30,7 +30,10 @@ def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) ->
     if restore is not None and restore.phase in (RestorePhase.UNDOING, RestorePhase.UNDONE):
         return RestoreDecision(None, restore.order)
     require_allowed(stored.record, VolumeRequest.UNDO)
-    hint = f"run `cloudless volume get {qualified(namespace, name)}` to see the copies that `volume adopt` can use"
+    hint = (
+        f"run `cloudless volume get {qualified(namespace, name)}` to see the copies that you can switch to "
+        "(`cloudless volume adopt`)"
+    )
     if restore is None or restore.phase is not RestorePhase.COMPLETED:
         raise Conflict(f"volume {name} has no completed restore to undo", hint=hint)
     volumes = [stored] if only else _list_restored_together(view, namespace, restore.order)
@@ -39,7 +42,7 @@ def decide_undo(view: View, namespace: str, name: str, *, only: bool = False) ->
     try:
         _require_usable_copies(view, namespace, volumes)
     except Conflict as error:
-        hint += ", or pass --only to undo the restore of a single volume" * (len(volumes) > 1)
+        hint += ", or undo the restore of only this volume (`--only`)" * (len(volumes) > 1)
         raise Conflict(f"cannot undo the restore of volume {name}: {error.message}", hint=hint) from error
     warnings = list(_warn_about_related(view, namespace, names))
     for volume in volumes:

@@ -76,7 +76,7 @@ def decide_restore(
     if options.must_be_new and options.new_name == name and record is not None:
         raise AlreadyExists(
             f"cannot restore volume {name} as a new volume, because the new name is its own name",
-            hint="choose another name for --as, or omit --as to replace the volume's data",
+            hint="choose another name (`--as NAME`), or give no new name to replace the volume's data",
         )
     active = find_restore(record) if record is not None else None
     if record is not None and is_undoing(record):
@@ -189,13 +189,13 @@ def _select_companions(view: View, backup: Backup) -> dict[str, Backup]:
     """Return the backups of the other volumes from the same capture, by volume name. Raises Conflict."""
     namespace, name = backup.repository.namespace, backup.repository.volume
     companions = find_companions(view, backup)
-    hint = f"pass --only to restore only volume {name}"
+    hint = f"restore only volume {name} (`--only`)"
     for other_name, other in companions.items():
         if reason := explain_unusable(view, other):
             raise Conflict(
                 f"volume {name} was backed up together with volume {other_name}, whose backup cannot be restored: "
                 f"{reason}",
-                hint=f"select an older backup with --at, or {hint}",
+                hint=f"select an older backup (`--at TIME`), or {hint}",
             )
     records = filter(None, (_find_record(view, namespace, member) for member in (name, *companions)))
     if len({record.node_id for record in records if is_data_available(view, record)}) > 1:
@@ -208,7 +208,7 @@ def _require_unused_name(view: View, options: RestoreOptions, record: VolumeReco
     if record.node_id if record is not None else find_copies(view, options.namespace, options.new_name):
         raise AlreadyExists(
             f"volume {qualified(options.namespace, options.new_name)} or a copy of it already exists",
-            hint="choose another name for --as, or delete that volume first",
+            hint="choose another name (`--as NAME`), or delete that volume first",
         )
 
 
@@ -218,7 +218,7 @@ def _require_restartable(view: View, namespace: str, names: Iterable[str], node_
             raise Conflict(
                 f"cannot restore volume {record.name}: node {node_id} is cordoned or being drained, so the volume's "
                 "tasks would not start again",
-                hint=f"run `cloudless node uncordon {node_id}`, or select another node with --node",
+                hint=f"run `cloudless node uncordon {node_id}`, or select another node (`--node NODE`)",
             )
 
 
@@ -246,13 +246,16 @@ def _check_backup(view: View, name: str, backup: Backup) -> list[str]:
     raise Conflict(
         f"{backup.label} of volume {name} is a dump, and the volume has no restore command that loads it",
         hint=f"run `cloudless backup enable {qualified(namespace, name)} --restore-command COMMAND`, or get the "
-        "dump as a file with `cloudless backup download` or --as NAME",
+        "dump as a file with `cloudless backup download` or in a new volume (`--as NAME`)",
     )
 
 
 def _warn_about_volumes(view: View, namespace: str, backups: Mapping[str, Backup]) -> Iterator[str]:
     if len(backups) > 1:
-        yield f"volumes {', '.join(backups)} were backed up together and are restored together, unless you pass --only"
+        yield (
+            f"volumes {', '.join(backups)} were backed up together and are restored together, unless you restore "
+            "only one volume (`--only`)"
+        )
     for record in list_related_volumes(view, namespace, list(backups)):
         node = view.nodes.get(record.node_id)
         if record.name in backups:

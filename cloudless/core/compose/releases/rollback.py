@@ -121,7 +121,7 @@ def plan_rollback(
     if blockers := [*selector.missing, *_describe_taken_names(view, deployed, restored)]:
         raise Conflict(
             f"cannot restore release {target.number}: {'; '.join(blockers)}",
-            hint="nothing was changed; select another release with `--to RELEASE`, or deploy the earlier Compose files "
+            hint="nothing was changed; select another release (`--to RELEASE`), or deploy the earlier Compose files "
             "with `cloudless compose up`",
         )
     skipped_jobs = set() if options.run_jobs else _list_completed_jobs(view, deployed, restored, options)

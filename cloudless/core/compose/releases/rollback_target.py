@@ -15,7 +15,7 @@ from cloudless.core.state.cluster_view import View
 from cloudless.core.state.releases import find_release
 from cloudless.errors import Conflict, NotFound
 
-_SELECT_HINT = "run `cloudless compose history` to list the releases, and select one with `--to RELEASE`"
+_SELECT_HINT = "run `cloudless compose history` to list the releases, and select one (`--to RELEASE`)"
 
 
 def select_target(view: View, project: ComposeProjectRecord, number: int) -> tuple[ReleaseSummary, ReleaseRecord]:
@@ -42,7 +42,7 @@ def _select_default(view: View, project: ComposeProjectRecord) -> int:
     if not list_services(view, project.namespace):
         raise Conflict(
             f"cannot roll back, because no service is deployed in namespace {project.namespace}",
-            hint=f"to deploy the newest release again, add `--to {newest.number}`",
+            hint=f"to deploy the newest release again, select it (`--to {newest.number}`)",
         )
     if newest.restored_number:
         raise Conflict(

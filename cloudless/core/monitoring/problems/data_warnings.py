@@ -55,7 +55,7 @@ def suggest_data_rollback(view: View, project: ComposeProjectRecord, target_numb
     release = find_point_release(project, target_number)
     point = release.restore_point if release is not None else None
     if release is not None and point is not None and is_recorded(view, project.namespace, point):
-        yield f"the data stays as release {release.number} has left it; to restore it too, add `--with-data`"
+        yield f"the data stays as release {release.number} has left it, unless you restore it too (`--with-data`)"
 
 
 def _find_failed(project: ComposeProjectRecord) -> ReleaseSummary | None:

@@ -53,7 +53,7 @@ async def test_retries_and_rollbacks_keep_the_last_good_point(tmp_path):
             await shop.up(*list_services(2, "fail"))
         plan = await shop.roll_back_data(dry_run=True, wait_s=0)
         assert plan.data.point_number == 8
-        assert "release 2 may have changed the data too; to undo that, add `--to 1`" in plan.notes
+        assert "release 2 may have changed the data too; to undo that, select release 1 (`--to 1`)" in plan.notes
         await shop.roll_back_data(number=1)
         assert "migrate:2" not in shop.read("db")
         assert not (await shop.get_warning()).message
@@ -176,8 +176,8 @@ async def test_a_release_without_a_point_is_refused_and_a_plain_rollback_mention
         await shop.up(app(version=3, image="web:2"))
         with pytest.raises(Conflict, match="no later release has a restore point") as error:
             await shop.roll_back_data()
-        assert "add `--to 1`" in error.value.hint
-        assert "add `--with-data`" in (await shop.roll_back(number=1, dry_run=True)).notes[-1]
+        assert "select release 1 (`--to 1`)" in error.value.hint
+        assert "restore it too (`--with-data`)" in (await shop.roll_back(number=1, dry_run=True)).notes[-1]
 
 
 @virtually

@@ -52,7 +52,9 @@ def select_point(view: View, project: ComposeProjectRecord, number: int) -> tupl
     points = ((summary.number, find_point_release(project, summary.number)) for summary in project.releases)
     deployments = ((number, other) for number, other in points if other and not other.restored_point_number)
     others = [number for number, other in deployments if is_recorded(view, project.namespace, get_point(other))]
-    alternative = f"add `--to {others[-1]}`, which has one" if others else "omit `--with-data` to restore only the code"
+    alternative = "restore only the code (`cloudless rollback`)"
+    if others:
+        alternative = f"select release {others[-1]} (`--to {others[-1]}`), which has one"
     raise Conflict(
         f"cannot restore the data of release {target.number}, because {reason}",
         hint=f"nothing was changed; {alternative}, or {BACKUP_HINT}",
@@ -103,7 +105,7 @@ def start_rollback(
     if plan.data_switches:
         raise Conflict(
             f"release {request.target_number} has another major version of PostgreSQL",
-            hint="omit `--with-data`; the rollback then switches the image and its data together",
+            hint="use an ordinary rollback (`cloudless rollback`), which switches the image and its data together",
         )
     if not list_services(view, namespace):
         raise Conflict(
@@ -155,7 +157,10 @@ def list_data_notes(view: View, project: ComposeProjectRecord, release: ReleaseS
         yield f"volume {describe_volume_name(name)} keeps its current data, because it is not in the restore point"
     earlier = next(iter(list_unrepaired(project)), release)
     if earlier.number < release.number and is_recorded(view, project.namespace, get_point(earlier)):
-        yield f"release {earlier.number} may have changed the data too; to undo that, add `--to {earlier.number - 1}`"
+        yield (
+            f"release {earlier.number} may have changed the data too; to undo that, select release "
+            f"{earlier.number - 1} (`--to {earlier.number - 1}`)"
+        )
 
 
 def warn_about_newer_data(view: View, project: ComposeProjectRecord, request: DataRollback) -> Iterator[str]:
