@@ -43,15 +43,15 @@ export const WORKLOAD = [
   },
   { id: "domain", label: "Add domain", operation: EDIT, dialog: "domains/dialogs.js#openDomain" },
   {
-    ...rolloutAction("pause", "Pause rollout", "No more tasks will be replaced until you resume the rollout."),
+    ...rolloutAction("pause", "Pause rollout", "No more containers will be replaced until you resume the rollout."),
     offered: (_, rollout) => ["ROLLOUT_PHASE_PROGRESSING", "ROLLOUT_PHASE_AWAITING_PROMOTION"].includes(rollout?.phase),
   },
   {
-    ...rolloutAction("resume", "Resume rollout", "The rollout will continue to replace tasks."),
+    ...rolloutAction("resume", "Resume rollout", "The rollout will continue to replace containers."),
     offered: ({ record }, rollout) => rollout?.phase === "ROLLOUT_PHASE_PAUSED" || isPaused(record),
   },
   {
-    ...rolloutAction("promote", "Promote rollout", "The rollout will update the remaining tasks."),
+    ...rolloutAction("promote", "Promote rollout", "The rollout will update the remaining containers."),
     offered: (_, rollout) => rollout?.phase === "ROLLOUT_PHASE_AWAITING_PROMOTION",
   },
   {

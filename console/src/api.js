@@ -1,6 +1,8 @@
 // JSON client for the HTTP API of the server that served this page. Error responses are thrown as `ApiError`, and a
 // missing response as `NoResponseError`. This module also manages the access token and generates idempotency keys.
 
+import { adaptHint, adaptMessage } from "./messages.js";
+
 const TOKEN = "cloudless-token";
 export const PAGE = 2000;
 // The coordinator's timeout for a request without a Request-Timeout header.
@@ -13,11 +15,11 @@ let failover = new AbortController();
 
 export class ApiError extends Error {
   constructor(problem, status) {
-    super(problem.detail || problem.title || `status ${status}`);
+    super(adaptMessage(problem.detail || problem.title || `status ${status}`));
     this.status = status;
     this.code = problem.code || "";
     this.reasonCode = problem.reasonCode || "";
-    this.hint = problem.hint || "";
+    this.hint = adaptHint(problem.hint);
     this.problems = problem.problems || [];
     this.retryable = Boolean(problem.retryable);
   }

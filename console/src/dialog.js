@@ -3,8 +3,9 @@
 
 import { ApiError, NoResponseError } from "./api.js";
 import { fill, h, say } from "./dom.js";
+import { adaptMessage, formatField } from "./messages.js";
 import { button } from "./ui/components.js";
-import { field, readFields } from "./ui/fields.js";
+import { clearViolations, field, readFields, showViolations } from "./ui/fields.js";
 
 const dialog = document.getElementById("dialog");
 let current = null;
@@ -88,6 +89,7 @@ export class DialogFlow {
   async run(action, explain, { isChange = false } = {}) {
     if (this._isBusy) return;
     this._setBusy(true, isChange);
+    clearViolations(this._body);
     try {
       await action();
       this._setBusy(false);
@@ -96,8 +98,20 @@ export class DialogFlow {
       if (isChange && !this.isOpen()) {
         this._handle = openDialog({ ...this._options, focus: this._review ? null : this._step.cancel }, this._body);
       }
-      fill(this._problem, explain(error)).scrollIntoView({ block: "nearest" });
+      this._showError(error, explain);
     }
+  }
+
+  // Violations appear at their fields, and `explain` receives only what remains of the error.
+  _showError(error, explain) {
+    const violations = error instanceof ApiError ? error.problems : [];
+    const problems = showViolations(this._body, violations);
+    if (violations.length && !problems.length) {
+      fill(this._problem, error.hint && h("p", {}, error.hint.replaceAll("`", "")));
+      return;
+    }
+    const remainder = violations.length ? Object.assign(error, { problems }) : error;
+    fill(this._problem, explain(remainder)).scrollIntoView({ block: "nearest" });
   }
 
   _setBusy(isBusy, isChanging = false) {
@@ -138,12 +152,16 @@ export function showInfo(title, ...content) {
   return new DialogFlow({ title }).show({ content, closeText: "Close", closeKind: "primary" });
 }
 
+export function describeViolation({ field: path = "", message }) {
+  return [formatField(path), adaptMessage(message)].filter(Boolean).join(": ");
+}
+
 export function describe(error) {
   if (error instanceof NoResponseError && error.isRead) return `The data could not be loaded: ${error.message}.`;
   if (!(error instanceof ApiError)) {
     return "No coordinator responded in time. The change may still have been applied, so check the current state before you retry.";
   }
-  const problems = error.problems.map((one) => (one.field ? `${one.field}: ${one.message}` : one.message));
+  const problems = error.problems.map(describeViolation);
   const said = problems.length ? problems.join("; ") : error.message;
   return error.hint ? `${said} – ${error.hint}` : said;
 }

@@ -50,6 +50,16 @@ export function word(name, prefix = "") {
   return String(name ?? "").replace(prefix, "").replaceAll("_", " ").toLowerCase();
 }
 
+// Return the name of a user without its kind. Other identities, such as "agent/h1", keep their kind.
+export function formatActor(identity = "") {
+  return identity.replace(/^person\//, "");
+}
+
+// Show the name that was generated for a port of a Compose file, such as "tcp-8000", as that file writes it.
+export function formatPort(name = "") {
+  return name.replace(/^tcp-(\d+)$/, "$1").replace(/^udp-(\d+)$/, "$1/udp");
+}
+
 export function count(number, one, many = `${one}s`) {
   return `${number} ${number === 1 ? one : many}`;
 }
@@ -57,6 +67,7 @@ export function count(number, one, many = `${one}s`) {
 // Return the state of a workload for display. This extends the rule in core/text/workload_state.py: a degraded workload
 // without any ready task is shown as an outage.
 export function workloadState({ state = "", running = 0, ready = 0, unknown = 0, restarting = 0 } = {}) {
+  if (state === "SCALED_TO_ZERO") return "STOPPED";
   const isRestarting = Number(restarting) && ["PENDING", "STARTING", "DEGRADED"].includes(state);
   if (isRestarting && !Number(running)) return "RESTARTING";
   if (!isRestarting && state !== "DEGRADED") return state;

@@ -72,6 +72,6 @@ def test_python_code_parses_no_message():
 
 
 def test_the_console_parses_no_message():
-    """These files only hide or replace the CLI commands that an error quotes."""
+    """This file only hides the CLI commands that an error quotes."""
     found = {path.name for path in (ROOT / "console/src").rglob("*.js") if JS_SEARCH.search(path.read_text())}
-    assert found == {"requests.js", "change_dialog.js", "session.js"}
+    assert found == {"session.js"}

@@ -200,7 +200,7 @@ def test_a_node_is_cordoned_and_a_workload_deleted_only_once_its_name_is_typed(
     assert confirm.is_disabled()
     page.keyboard.type("t")
     confirm.click()
-    page.wait_for_selector("text=There is no workload with this name.")
+    page.wait_for_selector("text=There is no service with this name.")
     told = cluster.call(LIST_EVENTS, ListEventsRequest(subject="workload/default/giant")).events
     assert "person/admin" in [event.actor for event in told]
 

@@ -162,7 +162,7 @@ def test_a_part_that_got_no_answer_is_asked_for_again_and_keeps_what_it_had(brow
         page.route("**/usage/tasks*", lose)
         while len(lost) < 2:
             page.wait_for_event("requestfailed")
-        assert page.locator("section", has_text="Resource usage").inner_text().endswith("No running tasks.")
+        assert page.locator("section", has_text="Resource usage").inner_text().endswith("No running containers.")
         page.context.close()
 
 

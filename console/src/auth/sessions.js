@@ -2,7 +2,7 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { moment } from "../format.js";
+import { formatActor, moment } from "../format.js";
 import { Table } from "../table.js";
 import { badge, button, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
@@ -18,7 +18,7 @@ function describeBrowser(userAgent = "") {
 }
 
 function describeMethod({ method, pending, createdBy }) {
-  return method === "oidc" ? "Single sign-on" : `${pending ? "Unused link" : "Link"} from ${createdBy}`;
+  return method === "oidc" ? "Single sign-on" : `${pending ? "Unused link" : "Link"} from ${formatActor(createdBy)}`;
 }
 
 function revoke({ id, user, pending, current }, onDone) {

@@ -6,7 +6,7 @@ import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
 import { askForLink, askToSend } from "./forms.js";
 
 const ROLES = [
-  ["ROLE_VIEWER", "Viewer: can view workloads and nodes"],
+  ["ROLE_VIEWER", "Viewer: can view services and nodes"],
   ["ROLE_OPERATOR", "Operator: can also deploy and change them"],
   ["ROLE_ADMIN", "Admin: has full access"],
 ];
@@ -99,7 +99,7 @@ export function removeUser({ record: { name } }, onDone) {
     title: `Remove ${name}?`, verb: "Remove user", danger: true, onDone,
     text: [
       "The user immediately loses all sessions, open terminals and access through the CLI.",
-      "Unused tokens and links that the user created stop working. CI credentials and workloads are kept.",
+      "Unused tokens and links that the user created stop working. CI credentials and services are kept.",
     ],
     request: () => ["POST", `/v1/identities/person/${name}/revoke`, {}],
   });

@@ -4,7 +4,7 @@
 // applied, so the user can return to it after an error or a concurrent edit.
 
 import { ApiError, call, newKey } from "../api.js";
-import { describe, DialogFlow } from "../dialog.js";
+import { describe, describeViolation, DialogFlow } from "../dialog.js";
 import { h } from "../dom.js";
 import { button, notice } from "../ui/components.js";
 import { formatMessage } from "./plan.js";
@@ -70,7 +70,7 @@ function explainApplyError(error, reviewAgain) {
     const changed = /^revision-mismatch\/(.+)/.exec(error.reasonCode)?.[1];
     return notice("bad",
       h("p", {}, "Your change was not applied, because it conflicts with another change or the current state."),
-      h("p", {}, changed ? `The ${changed} has changed since this plan.` : formatMessage(error.message)),
+      h("p", {}, changed ? `The ${changed.replace(/^workload /, "service ")} has changed since this plan.` : formatMessage(error.message)),
       button("Review again", reviewAgain));
   }
   if (!(error instanceof ApiError)) return notice("bad", h("p", {}, describe(error)));
@@ -78,9 +78,7 @@ function explainApplyError(error, reviewAgain) {
   return notice("bad", explain(error), advice);
 }
 
-// Hints that refer to CLI commands or flags are omitted.
-function explain({ message, hint = "", problems = [] }) {
-  const lines = problems.map((problem) => [problem.field, problem.message].filter(Boolean).join(": "));
-  const hints = hint && !/`(cloudless |--)/.test(hint) ? [hint] : [];
-  return [...(lines.length ? lines : [message]), ...hints].map((line) => h("p", {}, formatMessage(line)));
+function explain({ message, hint, problems = [] }) {
+  const lines = problems.length ? problems.map(describeViolation) : [message];
+  return [...lines, hint].filter(Boolean).map((line) => h("p", {}, formatMessage(line)));
 }

@@ -44,8 +44,8 @@ export function outputCard({ namespace, name, task, lines }) {
   const logs = to("projects", namespace, "logs") + query({ workload: name, task });
   return h("div", { class: "change-card", "data-output": name },
     h("div", { class: "change-heading" },
-      h("h3", {}, `Last output of ${name}`), h("a", { href: logs }, "View the task's log")),
-    lines.length ? h("pre", {}, lines.join("\n")) : h("p", {}, "The task has printed nothing."));
+      h("h3", {}, `Last output of ${name}`), h("a", { href: logs }, "View the container's log")),
+    lines.length ? h("pre", {}, lines.join("\n")) : h("p", {}, "The container has printed nothing."));
 }
 
 /** @param {{state: string, observed: {restarts: number}}} task */

@@ -1,11 +1,13 @@
 // Show the plan of a workload: its changed fields, the effect on its tasks, and warnings.
 
 import { h } from "../dom.js";
-import { count } from "../format.js";
+import { count, formatActor, formatPort } from "../format.js";
+import { adaptMessage } from "../messages.js";
 import { Table } from "../table.js";
 import { badge, notice } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
 import { withHiddenPasswords } from "../ui/passwords.js";
+import { toComposeKey } from "./compose_keys.js";
 
 useStyles(import.meta.resolve("./changes.css"));
 
@@ -23,16 +25,18 @@ const ACTIONS = {
 const ACTION_SYNONYMS = { created: "create", added: "create", changed: "change", removed: "remove" };
 
 // Return the element for a PlannedWorkload. `action` can also be the action of a PlannedService or a ServiceChange.
-export function workloadPlan(plan = {}, { title = plan.name, action = plan.action, notes = [] } = {}) {
+// `isCompose` shows the fields as Compose keys.
+export function workloadPlan(plan = {}, { title = plan.name, action = plan.action, notes = [], isCompose } = {}) {
   const kind = ACTION_SYNONYMS[action] ?? action;
-  const rows = (plan.fields ?? []).flatMap(splitField);
+  const nameField = isCompose ? toComposeKey : String;
+  const rows = (plan.fields ?? []).flatMap(splitField).map((row) => ({ ...row, label: nameField(row.path) }));
   return h("div", { class: "change-card", "data-plan": title },
     h("div", { class: "change-heading" }, h("h3", {}, title), badge(...(ACTIONS[kind] ?? [kind, "idle"]))),
     rows.length ? fieldTable(title, rows, kind === "create") : null,
     noticeList([...describeTasks(plan), ...notes, describePoint(plan)], "note"),
     noticeList([
       plan.interrupted && `The service is unavailable during the update, because ${plan.interruptionReason}.`,
-      ...describeOverwrittenEdits(plan), ...describeScheduling(plan), ...(plan.warnings ?? []),
+      ...describeOverwrittenEdits(plan, nameField), ...describeScheduling(plan), ...(plan.warnings ?? []),
     ], "warning"));
 }
 
@@ -44,20 +48,20 @@ export function noticeList(texts = [], kind = "note") {
   return kind === "warning" ? notice("odd", list) : list;
 }
 
-// Show the `quoted` parts of a coordinator's message as code, and omit its references to CLI listings.
-export function formatMessage(text) {
-  const parts = text.replace(/ \(see `cloudless [^`]*`\)/g, "").split(/`([^`]+)`/);
+// Adapt a coordinator's message, and show its `quoted` parts as code.
+export function formatMessage(text, adapt = adaptMessage) {
+  const parts = adapt(text).split(/`([^`]+)`/);
   return parts.map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }
 
 // Return a phrase such as " by admin", or an empty string if the author of a change is unknown.
 export function byActor(actor) {
-  return actor ? ` by ${actor.replace(/^person\//, "")}` : "";
+  return actor ? ` by ${formatActor(actor)}` : "";
 }
 
 function fieldTable(title, rows, isNew) {
   const columns = [
-    { title: "Field", cell: (row) => h("code", {}, row.path) },
+    { title: "Field", cell: (row) => h("code", {}, row.label) },
     ...(isNew ? [] : [{ title: "Current", cell: (row) => fieldValue(row.before, "before", row.path) }]),
     { title: "New", cell: (row) => fieldValue(row.after, "after", row.path) },
   ];
@@ -85,11 +89,11 @@ function splitField({ path, before, after }) {
 // Return a row with only the entries that differ, or null if there are none or a value is not a complete list.
 function diffLists(path, before, after) {
   const format = (entry) => Object.entries(entry).filter(([, value]) => value !== 0)
-    .map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`).join("\n");
+    .map(([name, value]) => `${name}: ${typeof value === "string" ? formatPort(value) : JSON.stringify(value)}`).join("\n");
   const subtract = (entries, others) => entries.filter((entry) => !others.includes(entry)).join("\n\n") || undefined;
   try {
     const [current, planned] = [before, after].map((text) => JSON.parse(text || "[]").map(format));
-    const row = { path: `${path}[]`, before: subtract(current, planned), after: subtract(planned, current) };
+    const row = { path, before: subtract(current, planned), after: subtract(planned, current) };
     return row.before || row.after ? row : null;
   } catch {
     return null;
@@ -107,7 +111,7 @@ function parseMapping(text) {
 function describeTasks({ changesTemplate, starts = [], stops = [], waiting = [] }) {
   const steps = [describeStep(starts, "start"), describeStep(stops.filter((task) => !task.workload), "stop")];
   const summary = steps.filter(Boolean).join(", and ");
-  if (changesTemplate) return [`All tasks will be replaced.${summary ? ` In the first step, ${summary}.` : ""}`];
+  if (changesTemplate) return [`All containers will be replaced.${summary ? ` In the first step, ${summary}.` : ""}`];
   return [summary && `${summary}.`, ...waiting.map((reason) => `Waiting: ${reason}`)];
 }
 
@@ -119,15 +123,15 @@ function describeStep(tasks, verb) {
   if (!tasks.length) return "";
   const nodes = [...new Set(tasks.map((task) => task.nodeId))].sort();
   const location = nodes.length > NODES_MAX ? count(nodes.length, "node") : nodes.join(", ");
-  return `${count(tasks.length, "task")} will ${verb} on ${location}`;
+  return `${count(tasks.length, "container")} will ${verb} on ${location}`;
 }
 
 function describeScheduling({ unplaced = [], stops = [] }) {
   const pending = countOccurrences(unplaced.map((slot) => slot.text));
   const preempted = countOccurrences(stops.map((task) => task.workload).filter(Boolean));
   return [
-    ...pending.map(([reason, total]) => `${count(total, "task")} cannot be scheduled: ${reason}`),
-    ...preempted.map(([workload, total]) => `${count(total, "task")} of ${workload} will be stopped to free capacity.`),
+    ...pending.map(([reason, total]) => `${count(total, "container")} cannot be scheduled: ${reason}`),
+    ...preempted.map(([workload, total]) => `${count(total, "container")} of ${workload} will be stopped to free capacity.`),
   ];
 }
 
@@ -137,7 +141,7 @@ function countOccurrences(texts) {
   return [...totals];
 }
 
-function describeOverwrittenEdits({ overwrittenEdits = [] }) {
+function describeOverwrittenEdits({ overwrittenEdits = [] }, nameField) {
   return overwrittenEdits.map(({ field, editedBy }) =>
-    `\`${field}\` was edited in the console${byActor(editedBy)}. This edit will be overwritten.`);
+    `\`${nameField(field)}\` was edited in the console${byActor(editedBy)}. This edit will be overwritten.`);
 }

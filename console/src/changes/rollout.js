@@ -2,6 +2,7 @@
 
 import { get, query } from "../api.js";
 import { h, say } from "../dom.js";
+import { word, workloadState } from "../format.js";
 import { to } from "../router.js";
 import { badge, button, buttonRow, linkButton } from "../ui/components.js";
 import { live, redraw } from "../ui/live.js";
@@ -96,12 +97,17 @@ function statusCard(context, change, status) {
   return h("div", { class: "change-card", "data-key": `${namespace}/${name}` },
     h("div", { class: "change-heading" },
       h("h3", {}, response ? h("a", { href: to("workloads", namespace, name) }, name) : name),
-      badge(reason.replaceAll("-", " "), TONES[state])),
+      badge(describeReason(status), TONES[state])),
     reason === "progressing" && progressBar(name, response),
     h("p", {}, formatMessage(message)),
     buttonRow(
       response && linkButton("View logs", logs, { label: `View logs of ${name}` }),
       isBlocked(status) && workloadRollbackButton(context, change, status)));
+}
+
+// A completed rollout is shown as the state of its service, because only a job's containers complete.
+function describeReason({ reason, response }) {
+  return reason === "completed" ? word(workloadState(response.workload.summary)) : reason.replaceAll("-", " ");
 }
 
 function progressBar(name, { workload, available = 0 }) {

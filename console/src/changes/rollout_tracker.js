@@ -34,7 +34,7 @@ export class RolloutTracker {
   }
 
   _evaluateRollout(response) {
-    if (!response) return { state: "failed", reason: "deleted", message: "The workload no longer exists." };
+    if (!response) return { state: "failed", reason: "deleted", message: "The service no longer exists." };
     if (hasPendingStart(response.workload.record)) {
       this._generation = 0; // The start may create another generation.
       return { state: "pending", reason: "not-started", message: "Waiting for the services that it depends on." };
@@ -47,7 +47,7 @@ export class RolloutTracker {
       return { state: pageError.isOverdue ? "failed" : "pending", reason: "not-serving", message };
     }
     return outcome.state === "pending" && lastCrash
-      ? { ...outcome, reason: "restarting", message: `A new task has crashed: ${lastCrash}` }
+      ? { ...outcome, reason: "restarting", message: `A new container has crashed: ${lastCrash}` }
       : outcome;
   }
 }
@@ -55,6 +55,6 @@ export class RolloutTracker {
 function evaluateRemoval(response) {
   // A record that is not marked as deleted belongs to a new workload with the same name.
   return Number(response?.workload.record.deletedAtMs ?? 0)
-    ? { state: "pending", reason: "removing", message: "Waiting for the tasks to stop." }
-    : { state: "succeeded", reason: "removed", message: "The workload was deleted." };
+    ? { state: "pending", reason: "removing", message: "Waiting for the containers to stop." }
+    : { state: "succeeded", reason: "removed", message: "The service was deleted." };
 }

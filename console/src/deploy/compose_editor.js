@@ -79,7 +79,7 @@ export async function loadComposeEditor(context, { namespace, reload }) {
 function nameField({ namespaces }, value) {
   const common = { name: "project", label: "Project name", value };
   if (namespaces.length) return field({ ...common, type: "select", options: namespaces });
-  const hint = "Use lowercase letters, digits and hyphens. The name is also the project's namespace.";
+  const hint = "Use lowercase letters, digits and hyphens.";
   return field({ ...common, hint, maxlength: 63, pattern: "[a-z0-9]+(-[a-z0-9]+)*" });
 }
 

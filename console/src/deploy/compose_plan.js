@@ -14,7 +14,7 @@ const RESTART_REASONS = {
   "image-unavailable": "The nodes will try to pull the image again.",
   "pre-deploy-failed": "The failed pre-deploy steps will run again.",
 };
-const REMOVED_NOTE = "Its tasks will stop, and files outside its volumes will be lost. Its volumes are kept.";
+const REMOVED_NOTE = "Its containers will stop, and files outside its volumes will be lost. Its volumes are kept.";
 const ORPHAN_NOTE = 'The service stays deployed unless you select "Remove services that are not in the file".';
 
 // Return the properties of a plan for `openChangeDialog` that describe a dry run of DeployCompose.
@@ -36,7 +36,8 @@ export function describePlan({ plan, confirmations = [] }, removeOrphans) {
 function servicePlan({ service: title, action, restartReason, plan }, removeOrphans) {
   if (action !== "orphan") {
     // The project's warnings include those of its services.
-    return workloadPlan({ ...plan, warnings: [] }, { title, action, notes: [RESTART_REASONS[restartReason]] });
+    const notes = [RESTART_REASONS[restartReason]];
+    return workloadPlan({ ...plan, warnings: [] }, { title, action, notes, isCompose: true });
   }
   const details = removeOrphans ? { action: "remove", notes: [REMOVED_NOTE] } : { action, notes: [ORPHAN_NOTE] };
   return workloadPlan({}, { title, ...details });

@@ -41,7 +41,7 @@ function describeRemoval({ plan: { workloads = [], volumes = {}, otherVolumes = 
   const notes = [
     !workloads.length && "The project has no services.",
     list("These volumes are kept", deletesData ? otherVolumes : [...owned, ...otherVolumes]),
-    "Secrets, configs, and workloads that do not come from the Compose file are kept.",
+    "Secrets, configs, and services that do not come from the Compose file are kept.",
   ];
   return [noticeList(losses, "warning"), noticeList(notes)];
 }

@@ -5,6 +5,7 @@ import { formatMessage } from "../changes/plan.js";
 import { ask } from "../dialog.js";
 import { fill, h, say } from "../dom.js";
 import { count } from "../format.js";
+import { adaptHint, adaptReferences } from "../messages.js";
 import { button, buttonRow, notice } from "../ui/components.js";
 
 export const PLAN_TIMEOUT_S = 25;
@@ -65,5 +66,5 @@ function problemItem({ file, line, field, message, hint }, editor) {
   return h("li", {},
     editor && line > 0 && [button(`${file}, line ${line}`, () => editor.selectLine(line)), " "],
     field && [h("code", {}, field), ": "],
-    formatMessage(hint ? `${message}; ${hint}` : message));
+    formatMessage([message, adaptHint(hint)].filter(Boolean).join("; "), adaptReferences));
 }

@@ -74,7 +74,7 @@ function buildDomainForm(all, name) {
   });
   const port = portField(suggestPort(getSelected().record.spec));
   const address = field({
-    name: "address", label: "Domain", placeholder: "app.example.com",
+    name: "address", label: "Domain", placeholder: "app.example.com", paths: ["route.host", "route.path", "ingress"],
     hint: "Point its DNS record to the cluster. To route only one path, append it, as in app.example.com/api.",
   });
   const tls = field({ name: "tls", label: "Certificate", type: "select", options: TLS_MODES });
@@ -91,7 +91,8 @@ function buildDomainForm(all, name) {
 
 /** @param {string} value */
 function portField(value) {
-  return field({ name: "port", label: "Port", value, hint: "The port that the service listens on in its container." });
+  const hint = "The port that the service listens on in its container.";
+  return field({ name: "port", label: "Port", value, hint, paths: ["route.port", "ingress.port", "ports"] });
 }
 
 /**

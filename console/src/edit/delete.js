@@ -43,11 +43,11 @@ function describeLosses({ record: { name, spec }, summary }, tasks, neighbors) {
   const hosts = (spec.service?.routes ?? []).flatMap((route) => route.hosts);
   const dependents = neighbors.filter(({ record }) => record.spec.after.some((awaited) => awaited.workload === name));
   return [
-    "The workload's settings and its revision history will be deleted.",
-    active > 0 && `${count(active, "task")} will be stopped, and all files outside of volumes will be lost.`,
+    "The service's settings and its revision history will be deleted.",
+    active > 0 && `${count(active, "container")} will be stopped, and all files outside of volumes will be lost.`,
     describeList("The data in these temporary volumes will be lost", temporaryPaths),
-    describeList("The workload's routes on these hosts will stop working", hosts),
-    describeList("These workloads depend on it", dependents.map(({ record }) => record.name)),
+    describeList("The service's routes on these hosts will stop working", hosts),
+    describeList("These services depend on it", dependents.map(({ record }) => record.name)),
   ];
 }
 

@@ -9,7 +9,7 @@ import { isComposeService, pathOf, readWorkload } from "../changes/workloads.js"
 import { h } from "../dom.js";
 import { withHiddenPasswords } from "../ui/passwords.js";
 
-const CONCURRENT_EDIT = "The workload has changed since you opened this form. The plan compares your edit with the " +
+const CONCURRENT_EDIT = "The service has changed since you opened this form. The plan compares your edit with the " +
   "current values, and keeps all other changes.";
 const SAVED_NOTE = "This edit is also saved in the project's stored files, so the next deployment from the console " +
   "keeps it.";
@@ -28,8 +28,8 @@ export function openEditDialog(context, target, title, buildForm) {
 }
 
 export async function planEdit(context, target, workload, edit) {
-  const preview = await previewEdit(context, target, edit);
-  if (!preview) return { content: h("p", {}, "The workload already has these settings.") };
+  const preview = await previewEdit(context, target, edit, { isCompose: isComposeService(workload.record) });
+  if (!preview) return { content: h("p", {}, "The service already has these settings.") };
   const { revision, otherPlans = [] } = preview.response;
   const content = [
     noticeList([revision !== workload.revision && CONCURRENT_EDIT, otherPlans.length && SHARED_NOTE], "warning"),
@@ -40,7 +40,8 @@ export async function planEdit(context, target, workload, edit) {
 }
 
 // Return a plan for `openChangeDialog` with the `response` of the dry run, or null if nothing would change.
-export async function previewEdit(context, target, edit, action) {
+// `options` are those of `workloadPlan`.
+export async function previewEdit(context, target, edit, options) {
   const path = `${pathOf(target)}/edit`;
   const response = await call("POST", path, { body: { ...edit, dryRun: true }, ...RISK_CHECK });
   const { plan, otherPlans = [], revision, planToken } = response;
@@ -48,7 +49,7 @@ export async function previewEdit(context, target, edit, action) {
   if (!plans.length) return null;
   return withRisks({
     response,
-    content: plans.map((planned) => workloadPlan(planned, { action })),
+    content: plans.map((planned) => workloadPlan(planned, options)),
     request: { path, body: { ...edit, planToken }, revision },
     showResult: ({ generation, release, releaseTooLarge }) => {
       // A start creates its generation later.

@@ -26,7 +26,8 @@ export const openStart = (context, target) => openTransition(context, target, {
  */
 function openTransition(context, target, { verb, running, note, unchanged }) {
   async function loadPlan() {
-    const preview = await previewEdit(context, target, { running }, running ? "start" : "stop");
+    const options = { action: running ? "start" : "stop", isCompose: true };
+    const preview = await previewEdit(context, target, { running }, options);
     if (!preview) return { content: h("p", {}, unchanged) };
     return { danger: !running, ...preview, verb, content: [preview.content, h("p", { class: "dim" }, note)] };
   }

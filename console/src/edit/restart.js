@@ -19,13 +19,13 @@ async function planRestart(context, target) {
   ]);
   const keepFiles = isComposeService(record); // This matches `docker compose restart`.
   const notes = [
-    Number(summary.completed) > 0 && "Tasks that have completed will run again.",
+    Number(summary.completed) > 0 && "Containers that have completed will run again.",
     !Number(summary.desired) && !record.spec.schedule
-      && `The workload has no replicas. Use ${isStopped(record) ? "Start" : "Scale"} to run it.`,
-    (!keepFiles || plan.fields.length > 0) && "Files that the tasks wrote outside of volumes may be lost.",
+      && `The service has no replicas. Use ${isStopped(record) ? "Start" : "Scale"} to run it.`,
+    (!keepFiles || plan.fields.length > 0) && "Files that the containers wrote outside of volumes may be lost.",
   ];
   return withRisks({
-    content: workloadPlan(plan, { action: "restart", notes }),
+    content: workloadPlan(plan, { action: "restart", notes, isCompose: isComposeService(record) }),
     verb: "Restart",
     request: { path: `${pathOf(target)}/restart`, body: { keepFiles }, revision },
     showResult: ({ workload }) => liveRollout(context, { workloads: [workload.record], reversible: false }),

@@ -15,7 +15,7 @@ export function openScale(context, target) {
   return openEditDialog(context, target, "Scale", ({ spec }) => {
     const hint = spec.schedule
       ? "Enter 0 to suspend the schedule, or 1 to resume it."
-      : "Enter 0 to stop all tasks. Persistent volumes are kept.";
+      : "Enter 0 to stop all containers. Persistent volumes are kept.";
     const replicas = field({ name: "replicas", label: "Replicas", type: "number", min: 0, value: spec.replicas, hint });
     return { element: replicas.element, read: () => ({ replicas: Number(replicas.read()) }) };
   });

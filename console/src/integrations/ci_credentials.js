@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
-import { moment, word } from "../format.js";
+import { formatActor, moment, word } from "../format.js";
 import { detail, stack } from "../operations/elements.js";
 import { createWriter, rejection } from "../operations/requests.js";
 import { prepare, secretField } from "../operations/steps.js";
@@ -25,7 +25,7 @@ export function credentialPanel({ access }) {
     { title: "State", cell: stateCell },
     { title: "Last used", cell: (record) => timeAgo(record.lastUsedAtMs) || "Never" },
     { title: "Expires", cell: (record) => moment(record.expiresAtMs) },
-    { title: "Created by", cell: (record) => record.enrolledBy },
+    { title: "Created by", cell: (record) => formatActor(record.enrolledBy) },
     { title: "Actions", kind: "controls", cell: (record) => !Number(record.revokedAtMs) && revokeButton(record) },
   ];
   const title = "CI credentials";

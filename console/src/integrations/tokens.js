@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
-import { moment, word } from "../format.js";
+import { formatActor, moment, word } from "../format.js";
 import { detail, stack } from "../operations/elements.js";
 import { createWriter } from "../operations/requests.js";
 import { prepare, secretField } from "../operations/steps.js";
@@ -48,7 +48,7 @@ function tokenPanel({ access }) {
     { title: "Access", cell: accessCell },
     { title: "Uses left", cell: (token) => `${token.usesLeft} of ${token.usesTotal}` },
     { title: "Expires", cell: (token) => moment(token.expiresAtMs) },
-    { title: "Created by", cell: (token) => token.createdBy },
+    { title: "Created by", cell: (token) => formatActor(token.createdBy) },
     { title: "Actions", kind: "controls", cell: revokeButton },
   ];
   const title = "Join tokens";

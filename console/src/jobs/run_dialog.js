@@ -26,14 +26,14 @@ export function openRun(context, { namespace, name }) {
       const { number } = await write(subject);
       followProgress(title, async (signal) => describeRun(await readRuns(subject, signal), number));
     }
-    const text = "The run uses the workload's image, variables and volumes, and receives no traffic.";
+    const text = "The run uses the service's image, variables and volumes, and receives no traffic.";
     ask({ title, text, content: describePlan(record.spec, runs), verb: "Run now", run });
   });
 }
 
 async function requireSameTemplate(record) {
   const { uid, taskGeneration } = (await readWorkload(record)).record;
-  if (uid !== record.uid || taskGeneration !== record.taskGeneration) throw concurrentEdit(`Workload ${record.name}`);
+  if (uid !== record.uid || taskGeneration !== record.taskGeneration) throw concurrentEdit(`Service ${record.name}`);
 }
 
 function describePlan(spec, runs) {

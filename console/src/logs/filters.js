@@ -24,7 +24,7 @@ export class LogFilters {
     this._fields = Object.fromEntries([
       { name: "search", label: "Search", type: "search", maxlength: 500 },
       { name: "workload", label: "Service", type: "select" },
-      { name: "task", label: "Task", type: "select" },
+      { name: "task", label: "Container", type: "select" },
       { name: "attempt", label: "Attempt", type: "number", min: 1, placeholder: "All" },
       { name: "range", label: "Time range", type: "select", options: RANGES },
       { name: "from", label: "From", type: "datetime-local", step: 1 },
@@ -77,7 +77,7 @@ export class LogFilters {
   refresh({ workload, task } = this.values) {
     const { _scope: scope, _fields: fields } = this;
     setOptions(fields.workload.input, [["", "All services"], ...this._listWorkloads(workload)], workload);
-    setOptions(fields.task.input, [["", "All tasks"], ...this._listTasks(scope.workload ?? workload, task)], task);
+    setOptions(fields.task.input, [["", "All containers"], ...this._listTasks(scope.workload ?? workload, task)], task);
     fields.workload.element.hidden = Boolean(scope.workload || scope.task);
     fields.task.element.hidden = Boolean(scope.task);
     fields.attempt.element.hidden = !(scope.task || task);

@@ -49,8 +49,8 @@ export async function readLogs(selection, { tailLines = -1, follow = false, sign
 }
 
 function describeWarning({ notice, tasksLeftOut, stream, taskId, data }) {
-  if (Number(tasksLeftOut)) return `${tasksLeftOut} tasks are not followed; select a task to follow it`;
-  return stream === "error" ? `task ${taskId}: ${new TextDecoder().decode(decodeBytes(data))}` : notice;
+  if (Number(tasksLeftOut)) return `${tasksLeftOut} containers are not followed; select a container to follow it`;
+  return stream === "error" ? `container ${taskId}: ${new TextDecoder().decode(decodeBytes(data))}` : notice;
 }
 
 function buildUrl({ namespace, workload, task, attempt, sinceS, fromMs, toMs }, tailLines, follow) {

@@ -2,16 +2,16 @@
 
 import { h } from "../dom.js";
 import { bytes } from "../format.js";
+import { adaptMessage } from "../messages.js";
 import { notice } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
-import { replaceCommands } from "./requests.js";
 
 useStyles(import.meta.resolve("./operations.css"));
 
 // Format a message of the coordinator as a sentence.
 export function sentence(message) {
   if (!message) return null;
-  const text = replaceCommands(message).replace(/^./, (first) => first.toUpperCase()).replace(/\.?$/, ".");
+  const text = adaptMessage(message).replace(/^./, (first) => first.toUpperCase()).replace(/\.?$/, ".");
   return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }
 

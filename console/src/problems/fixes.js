@@ -2,6 +2,7 @@
 
 import { openLazily } from "../changes/lazy_dialog.js";
 import { h } from "../dom.js";
+import { adaptMessage } from "../messages.js";
 import { graphsHref, requestsHref } from "../requests/links.js";
 import { to } from "../router.js";
 import { button, linkButton } from "../ui/components.js";
@@ -70,7 +71,7 @@ export function buildFix(context, problem) {
   }
   const steps = (problem.actions ?? []).filter(({ kind }) => ACTIONS.has(kind)).map((step) => resolve(context, step));
   const text = (problem.fix ?? "").split(/((?:\b[Rr]un )?`[^`]+`)/).map((part, index) => {
-    if (index % 2 === 0) return part;
+    if (index % 2 === 0) return adaptMessage(part);
     const [verb, command] = part.split("`");
     const step = steps.find((candidate) => candidate.command === command);
     return step ? describeStep(context, step, verb) : [verb, h("code", {}, command)];

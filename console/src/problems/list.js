@@ -2,9 +2,9 @@
 
 import { openLazily } from "../changes/lazy_dialog.js";
 import { h, say } from "../dom.js";
-import { age, count, moment, tone, workloadState } from "../format.js";
+import { age, count, formatActor, moment, tone, workloadState } from "../format.js";
+import { adaptMessage } from "../messages.js";
 import { to } from "../router.js";
-import { localizeTimes } from "../time_zone.js";
 import { badge, button, buttonRow } from "../ui/components.js";
 import { redraw } from "../ui/live.js";
 import { buildFix } from "./fixes.js";
@@ -15,9 +15,9 @@ const OBJECTS_MAX = 6;
 const OBJECTS = [
   ["coordinators", "Coordinator", (id) => to("members", id)],
   ["nodes", "Node", (id) => to("nodes", id)],
-  ["workloads", "Workload", (id) => to("workloads", ...id.split("/"))],
+  ["workloads", "Service", (id) => to("workloads", ...id.split("/"))],
   ["volumes", "Volume", (id) => to("volumes", ...id.split("/"))],
-  ["tasks", "Task", (id) => to("tasks", id)],
+  ["tasks", "Container", (id) => to("tasks", id)],
 ];
 
 export const problemsOf = (object) => object?.clusterProblems ?? [];
@@ -133,7 +133,7 @@ function silenceItem(context, { problemId: id, createdBy, untilMs, reason }) {
 }
 
 function describeSilence({ silencedBy, silencedUntilMs, silenceReason }) {
-  return `Silenced${silencedBy ? ` by ${silencedBy}` : ""} until ${moment(silencedUntilMs)}` +
+  return `Silenced${silencedBy ? ` by ${formatActor(silencedBy)}` : ""} until ${moment(silencedUntilMs)}` +
     (silenceReason ? `: ${silenceReason}` : ".");
 }
 
@@ -164,5 +164,5 @@ function affected(ids, label, link) {
 
 // Show the parts of a text that are enclosed in backticks as code. Every part is inserted as text, never as markup.
 export function withCode(text) {
-  return localizeTimes(text).split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  return adaptMessage(text).split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }

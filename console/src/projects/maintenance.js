@@ -3,6 +3,7 @@
 import { get } from "../api.js";
 import { ask } from "../dialog.js";
 import { h } from "../dom.js";
+import { formatActor } from "../format.js";
 import { createWriter } from "../operations/requests.js";
 import { liveStatus } from "../operations/status_view.js";
 import { failed, followProgress, pending, prepare, succeeded } from "../operations/steps.js";
@@ -47,7 +48,7 @@ function renderStatus(context, namespace, status) {
 function renderSite(context, namespace, { settings, directPorts }, maySwitch) {
   const target = { namespace, name: settings.workload };
   const subject = describeTarget(target);
-  const author = settings.startedBy.replace(/^person\//, "");
+  const author = formatActor(settings.startedBy);
   return notice("odd", h("div", { class: "stack" },
     h("p", {}, h("b", {}, `Visitors of ${subject} see the maintenance page.`),
       " Started ", timeAgo(settings.sinceMs), author && ` by ${author}`, "."),
@@ -87,11 +88,11 @@ function openStart(target) {
           hint: "Optional plain text for your visitors.",
         },
         {
-          name: "addresses", label: "Open to", value: existing?.allowFrom.join(", "), required: false,
+          name: "allowFrom", label: "Open to", value: existing?.allowFrom.join(", "), required: false,
           hint: "IP addresses or ranges that still reach the application, separated by commas.",
         },
       ],
-      run: async (/** @type {{message: string, addresses: string}} */ { message, addresses }) => {
+      run: async (/** @type {{message: string, allowFrom: string}} */ { message, allowFrom: addresses }) => {
         const allowFrom = addresses.split(/[\s,]+/).filter(Boolean);
         await write({ namespace: target.namespace, workload: target.name, enabled: true, message, allowFrom });
         followProxies(title, target, true);

@@ -5,7 +5,8 @@ import { openLazily } from "../changes/lazy_dialog.js";
 import { ask, openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { Page } from "../facts.js";
-import { moment, word } from "../format.js";
+import { formatPort, moment, word } from "../format.js";
+import { adaptHint } from "../messages.js";
 import { withCode } from "../problems/list.js";
 import { RouteTraffic } from "../requests/route_traffic.js";
 import { to } from "../router.js";
@@ -13,7 +14,7 @@ import { Table } from "../table.js";
 import { badge, button, panel } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { maintenancePanel } from "./maintenance.js";
-import { urlLink } from "./summary.js";
+import { formatRouteState, urlLink } from "./summary.js";
 
 const RENEW = "POST /v1/certificates/{namespace}/{host}/renew";
 const EDIT = "POST /v1/workloads/{namespace}/{name}/edit";
@@ -55,7 +56,7 @@ function dialogButton(context, operation, text, dialog, target, label) {
 function routeTable(context, rows, traffic) {
   const target = ({ namespace, workload, port, redirect }) => (redirect
     ? `Redirects to ${redirect}`
-    : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${port}`));
+    : h("p", {}, h("a", { href: to("workloads", namespace, workload) }, workload), `, port ${formatPort(port)}`));
   const access = ({ allowFrom, basicAuth, authService }) => [
     allowFrom?.length && `From ${allowFrom.join(", ")}`, basicAuth && `Logins in secret ${basicAuth}`,
     authService && `Sign-in through ${authService}`,
@@ -71,9 +72,9 @@ function routeTable(context, rows, traffic) {
     name: "Routes", rows, empty: "This project has no routes. A route makes a service reachable at a host name.",
     columns: [
       { title: "URL", cell: (route) => urlLink(route.url) },
-      { title: "State", cell: ({ state }) => badge(word(state), ROUTE_TONES[state] ?? "bad") },
+      { title: "State", cell: ({ state }) => badge(formatRouteState(state), ROUTE_TONES[state] ?? "bad") },
       { title: "Target", cell: target },
-      { title: "Ready tasks", cell: (route) => (route.redirect ? "" : route.readyTasks) },
+      { title: "Ready containers", cell: (route) => (route.redirect ? "" : route.readyTasks) },
       { title: "Traffic", cell: (route) => traffic.render(route) },
       { title: "Access", cell: access },
       { title: "Actions", kind: "controls", cell: actions },
@@ -106,7 +107,8 @@ function certificateTable(context, rows) {
 }
 
 function explain(text, hint) {
-  return [text && h("p", {}, withCode(text)), hint && h("p", { class: "dim" }, withCode(hint))];
+  const advice = hint && adaptHint(hint);
+  return [text && h("p", {}, withCode(text)), advice && h("p", { class: "dim" }, withCode(advice))];
 }
 
 function confirmRenewal({ announce }, { namespace, name }) {
@@ -125,7 +127,7 @@ function confirmRenewal({ announce }, { namespace, name }) {
 
 function showDiagnosis({ url }) {
   const columns = [
-    { title: "Check", cell: (check) => check.subject },
+    { title: "Check", cell: ({ subject }) => (subject === "task" ? "container" : subject) },
     { title: "Result", cell: ({ verdict }) => badge(verdict, VERDICT_TONES[verdict]) },
     { title: "Details", cell: (check) => explain(check.text, check.hint) },
   ];

@@ -1,7 +1,7 @@
 // The parts of a project's summary that appear both on the home page and on the project page.
 
 import { h } from "../dom.js";
-import { tone as toneOf, word } from "../format.js";
+import { formatActor, tone as toneOf, word } from "../format.js";
 import { to } from "../router.js";
 import { timeAgo } from "../ui/components.js";
 
@@ -13,6 +13,10 @@ export function readiness({ state, ready, desired }) {
   return STATES_WITHOUT_REPLICAS.has(state) ? "" : `${ready} of ${desired}`;
 }
 
+export function formatRouteState(state) {
+  return state === "NO_TASK" ? "no container" : word(state);
+}
+
 export function urlLink(url) {
   return url.includes("*") ? h("span", {}, url) : h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);
 }
@@ -21,7 +25,7 @@ export function urlList(namespace, routes) {
   const omitted = routes.length - URLS_MAX;
   return routes.length > 0 && h("ul", { class: "urls" },
     routes.slice(0, URLS_MAX).map(({ url, state }) =>
-      h("li", {}, urlLink(url), state !== "READY" && h("span", { class: "dim" }, ` (${word(state)})`))),
+      h("li", {}, urlLink(url), state !== "READY" && h("span", { class: "dim" }, ` (${formatRouteState(state)})`))),
     omitted > 0 && h("li", {}, h("a", { href: to("projects", namespace, "routes") }, `${omitted} more`)));
 }
 
@@ -32,7 +36,7 @@ export function fact(label, ...content) {
 export function releaseFact({ namespace, lastRelease: release, updatedAtMs }) {
   if (!release) return fact("Last change", timeAgo(updatedAtMs) || "None");
   const status = word(release.status, "RELEASE_STATUS_");
-  const author = release.createdBy.replace(/^person\//, "");
+  const author = formatActor(release.createdBy);
   // "Healthy" is the outcome of the deployment, and would contradict the badge of a project that has failed since.
   const text = `#${release.number} ${status === "healthy" ? "succeeded" : status}`;
   return fact("Last release",

@@ -2,7 +2,7 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { moment } from "../format.js";
+import { formatActor, moment } from "../format.js";
 import { Table } from "../table.js";
 import { badge, button, buttonRow, notice, panel } from "../ui/components.js";
 import { useStyles } from "../ui/lazy.js";
@@ -74,7 +74,7 @@ function listDetails(status) {
     ["State", stateBadge(status)],
     ["Address", h("a", { href: status.url }, status.url)],
     ["Certificate", `From ${ISSUERS[certificate.source]}, ${validity}`],
-    ["Published", `${moment(published.publishedAtMs)} by ${published.publishedBy}`],
+    ["Published", `${moment(published.publishedAtMs)} by ${formatActor(published.publishedBy)}`],
   ];
   const entries = rows.flatMap(([name, value]) => [h("dt", { class: "dim" }, name), h("dd", {}, value)]);
   return h("dl", { class: "card console-address" }, entries);

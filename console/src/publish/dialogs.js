@@ -71,7 +71,7 @@ function confirmPlan(status, body, plan, onDone) {
 
 function describePlan(status, { host, replacedHost, certificateSource, addresses = [] }) {
   return [
-    `Anyone who can reach ${host} can open the sign-in page. No workload can use this host name.`,
+    `Anyone who can reach ${host} can open the sign-in page. No service can use this host name.`,
     `The certificate comes from ${ISSUERS[certificateSource]}. Only coordinator hosts receive its key.`,
     addresses.length
       ? `The DNS records of ${host} must lead to these hosts: ${addresses.join(", ")}.`

@@ -13,9 +13,9 @@ const POLL_MS = 4000;
 
 // Return {element, end}. The panel shows one workload at a time, and is hidden if there are no such workloads.
 export function revisionsPanel(context, namespace, initialName) {
-  const selector = field({ label: "Workload", type: "select", on: { change: showSelected } });
+  const selector = field({ label: "Service", type: "select", on: { change: showSelected } });
   const history = h("div");
-  const description = "Workloads that were deployed from manifests are rolled back individually.";
+  const description = "Services that were deployed from manifests are rolled back individually.";
   const element = panel({ title: "Revisions", description }, selector.element, history);
   let listedNames = null;
   let list = null;

@@ -2,12 +2,12 @@
 
 import { call, get } from "../api.js";
 import { openChangeDialog } from "../changes/change_dialog.js";
+import { toComposeKey } from "../changes/compose_keys.js";
 import { noticeList, workloadPlan } from "../changes/plan.js";
 import { DATA_ROLLBACK_OPERATION } from "../changes/release_failure.js";
 import { liveRollout } from "../changes/rollout.js";
 import { getServiceName, isComposeService, listWorkloads, pathOf } from "../changes/workloads.js";
 import { h } from "../dom.js";
-import { replaceCommands } from "../operations/requests.js";
 import { button, buttonRow } from "../ui/components.js";
 import { describeData, followDataRollback, hasPoint } from "./data_rollback.js";
 
@@ -91,14 +91,14 @@ function describeRollback(plan, offer) {
       plan.data ? "Its data is restored too." : DATA_NOTE),
     plan.data ? describeData(plan.data) : offer,
     changes.map(({ service, action, fields }) => workloadPlan({ fields: listValues(service) }, {
-      title: service, action,
+      title: service, action, isCompose: true,
       notes: [
-        fields.length > 0 && `Restored settings: ${fields.map((field) => `\`${field}\``).join(", ")}`,
-        action === "removed" && "Its persistent volumes are kept. All other files of its tasks will be lost.",
+        fields.length > 0 && `Restored settings: ${fields.map((field) => `\`${toComposeKey(field)}\``).join(", ")}`,
+        action === "removed" && "Its persistent volumes are kept. All other files of its containers will be lost.",
       ],
     })),
-    noticeList([...risks.map(replaceCommands), ...volumeChanges, ...folders], "warning"),
-    noticeList(notes.filter((note) => !risks.includes(note)).map(replaceCommands)),
+    noticeList([...risks, ...volumeChanges, ...folders], "warning"),
+    noticeList(notes.filter((note) => !risks.includes(note))),
   ];
 }
 
@@ -116,7 +116,7 @@ async function planUndo(context, target, toGeneration) {
   const path = `${pathOf(target)}/rollout`;
   const { plan, revision, taskGeneration } = await get(`${path}/plan`, { action: "ROLLOUT_ACTION_UNDO", toGeneration });
   if (plan.action === "unchanged") {
-    return { content: h("p", {}, `The workload already uses generation ${taskGeneration}.`) };
+    return { content: h("p", {}, `The service already uses generation ${taskGeneration}.`) };
   }
   return {
     content: [h("p", {}, `Generation ${taskGeneration} will be restored. ${DATA_NOTE}`), workloadPlan(plan)],

@@ -1,6 +1,7 @@
 // The project tab that lists the releases of a Compose project and the revisions of other workloads.
 
 import { get } from "../api.js";
+import { toComposeKey } from "../changes/compose_keys.js";
 import { byActor } from "../changes/plan.js";
 import { describeKills } from "../changes/release_failure.js";
 import { h } from "../dom.js";
@@ -63,6 +64,6 @@ function describeChanges(release) {
     Number(restoredNumber) > 0
       && h("li", {}, `Rollback to release ${restoredNumber}`, Number(restoredPointNumber) > 0 && ", with data"),
     changes.map(({ service, action, fields }) =>
-      h("li", {}, h("strong", {}, service), ` ${action}`, fields.length > 0 && `: ${fields.join(", ")}`)),
+      h("li", {}, h("strong", {}, service), ` ${action}`, fields.length > 0 && `: ${fields.map(toComposeKey).join(", ")}`)),
     hasPoint(release) && h("li", { class: "dim" }, `Restore point of ${restorePoint.volumes.join(", ")}`));
 }

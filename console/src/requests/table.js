@@ -9,10 +9,10 @@ import { outputHref } from "./links.js";
 
 /** @type {Record<string, string>} */
 const CAUSES = {
-  "no-task": "No task was ready.",
-  "connect-failed": "The proxy could not connect to the task.",
-  "connection-lost": "The connection to the task was lost.",
-  "interrupted": "The client or the task closed the connection during the response.",
+  "no-task": "No container was ready.",
+  "connect-failed": "The proxy could not connect to the container.",
+  "connection-lost": "The connection to the container was lost.",
+  "interrupted": "The client or the container closed the connection during the response.",
   "client-left": "The client left before the response.",
   "overloaded": "The route was flooded, and the request would have waited too long.",
   "maintenance": "The proxy showed the maintenance page.",
@@ -26,7 +26,7 @@ const COLUMNS = [
   { title: "Status", kind: "status", cell: renderStatus },
   { title: "Duration", kind: "duration number", cell: ({ durationMs }) => formatDuration(durationMs) },
   { title: "Held", kind: "held number", cell: ({ heldMs }) => heldMs > 0 && formatDuration(heldMs) },
-  { title: "Task", kind: "task", cell: renderTask },
+  { title: "Container", kind: "task", cell: renderTask },
   { title: "ID", kind: "request-id", cell: ({ id, nodeId }) => h("code", { title: `Proxy: ${nodeId}` }, id) },
   { title: "Client", kind: "client", cell: ({ client }) => client && visitorText(client) },
 ];
@@ -48,7 +48,7 @@ function renderStatus({ status, cause }) {
 /** @param {RequestLine} request */
 function renderTask(request) {
   const { taskId, workload } = request;
-  const title = `Show the output of this ${taskId ? "task" : "service"} around the request`;
+  const title = `Show the output of this ${taskId ? "container" : "service"} around the request`;
   return workload && h("a", { href: outputHref(request), title }, taskId || workload);
 }
 

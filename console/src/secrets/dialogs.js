@@ -74,9 +74,9 @@ async function planEffect(target, secretName) {
   const { name } = target;
   const { record, summary } = await readWorkload(target);
   if (!record.spec.secrets.some((secret) => secret.name === secretName)) {
-    return { name, action: "change", note: "Its routes will use the new value. No task is restarted." };
+    return { name, action: "change", note: "Its routes will use the new value. No container is restarted." };
   }
-  if (Number(record.deletedAtMs)) return { name, action: "unchanged", note: "The workload is being deleted." };
+  if (Number(record.deletedAtMs)) return { name, action: "unchanged", note: "The service is being deleted." };
   if (summary.state === "COMPLETED") return { name, action: "unchanged", note: "A completed job does not run again." };
   const { plan } = await get(`${pathOf(target)}/rollout/plan`, { action: "ROLLOUT_ACTION_RESTART" });
   return { ...plan, action: "restart", fields: [] };

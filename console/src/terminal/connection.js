@@ -15,7 +15,7 @@ export class ExecConnection {
     Object.assign(this, { _onStart: onStart, _onOutput: onOutput, _onEnd: onEnd });
     this._queue = [{ start }];
     this._unacknowledged = 0;
-    this._timer = setTimeout(() => this._fail("The task did not respond in time."), START_TIMEOUT_MS);
+    this._timer = setTimeout(() => this._fail("The container did not respond in time."), START_TIMEOUT_MS);
     this._socket = openSocket(PATH);
     this._socket.onmessage = (event) => this._receive(JSON.parse(event.data));
     this._socket.onclose = () => this._explainRejection();

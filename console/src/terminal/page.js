@@ -17,7 +17,7 @@ const title = "Terminal";
 const description = "Each connection is recorded under your name. Your commands stop when you leave this page.";
 
 export function terminalTab({ store }, { namespace }, { workload } = {}) {
-  const select = field({ label: "Task", type: "select" });
+  const select = field({ label: "Container", type: "select" });
   const session = new TerminalSession(select);
 
   function updateTasks() {
@@ -29,7 +29,7 @@ export function terminalTab({ store }, { namespace }, { workload } = {}) {
     // The selection never moves by itself, so that a command cannot run in the wrong task.
     const selected = select.read() || tasks.find((task) => !workload || task.workload === workload)?.id || "";
     if (!tasks.some((task) => task.id === selected)) {
-      const placeholder = store.listed ? `No running tasks in ${workload || namespace}` : "Loading…";
+      const placeholder = store.listed ? `No running containers in ${workload || namespace}` : "Loading…";
       options.unshift([selected, selected ? `${selected} (not running)` : placeholder]);
     }
     setOptions(select.input, options, selected);

@@ -61,7 +61,7 @@ export class TerminalSession {
     const { labels, prepare, write, finish } = this._mode;
     fill(this._failure);
     this._connection = new ExecConnection({ taskId: this._task.read(), ...prepare() }, {
-      onStart: ({ taskId, nodeId }) => this._update(`${labels.running} task ${taskId} on node ${nodeId}.`),
+      onStart: ({ taskId, nodeId }) => this._update(`${labels.running} container ${taskId} on node ${nodeId}.`),
       onOutput: write,
       onEnd: ({ exitCode, error }) => {
         this._connection = null;

@@ -21,7 +21,7 @@ export function nodes({ store }, parts, values) {
   const table = new Table({
     isLoaded: () => store.listed,
     name: "Nodes", values, rows: () => [...store.nodes.values()], keyOf: (node) => node.id,
-    empty: "No nodes yet. To add a node, first create a join token: cloudless token create --role agent",
+    empty: "No nodes yet. To add one, create a token under Settings > Tokens.",
     columns: [
       { key: "name", title: "Name", cell: (node) => node.id, href: (node) => to("nodes", node.id) },
       { key: "state", title: "State", cell: (node) => (node.phase ?? "").toLowerCase(), tone: (node) => node.phase },
@@ -79,7 +79,7 @@ export function node({ store, access, announce }, { id }) {
     const found = (answer.nodes ?? [])[0];
     return found ? nodeUsage(found) : none("No usage data.");
   }, { every: USAGE_MS });
-  const tasks = taskTable(store, "Tasks", () => store.tasksOn(id).filter((task) => !ended(task)), {}, ["node"]);
+  const tasks = taskTable(store, "Task", () => store.tasksOn(id).filter((task) => !ended(task)), {}, ["node"]);
   const graphs = new LazyView("graphs/sections.js#nodeGraphs", id);
   const events = eventsOf({ store, access }, [`node/${id}`]);
   update();

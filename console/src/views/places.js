@@ -69,7 +69,7 @@ export class Places {
       h("h3", {}, region || "no region"), h("div", { class: "zones" },
         [...zones].sort().map(([zone, ids]) => this._zone(region, zone, ids, many))))));
     if (!this._store.nodes.size) {
-      fill(this.element, h("p", { class: "dim" }, this._store.listed ? "No nodes yet. To add a node, first create a join token: cloudless token create --role agent" : "…"));
+      fill(this.element, h("p", { class: "dim" }, this._store.listed ? "No nodes yet. To add one, create a token under Settings > Tokens." : "…"));
     }
   }
 

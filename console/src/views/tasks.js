@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { h } from "../dom.js";
 import { Facts, Loaded, Page, heading, none } from "../facts.js";
 import { ended, stateOf } from "../fold.js";
-import { age, bytes, cores, moment } from "../format.js";
+import { age, bytes, cores, formatPort, moment } from "../format.js";
 import { to } from "../router.js";
 import { Table } from "../table.js";
 import { TERMINAL_OPERATION } from "../terminal/permission.js";
@@ -12,9 +12,11 @@ import { buttonRow, linkButton } from "../ui/components.js";
 import { LazyView } from "../ui/lazy.js";
 import { eventsOf } from "./events.js";
 
-export function taskTable(store, name, items, values = {}, without = [], sort = "workload") {
+// `noun` is what the page calls a task.
+export function taskTable(store, noun, items, values = {}, without = [], sort = "workload") {
+  const name = `${noun}s`;
   const columns = [
-    { key: "task", title: "Task", cell: (task) => task.desired.id, href: (task) => to("tasks", task.desired.id) },
+    { key: "task", title: noun, cell: (task) => task.desired.id, href: (task) => to("tasks", task.desired.id) },
     { key: "state", title: "State", cell: (task) => stateOf(store, task).toLowerCase(), tone: (task) => stateOf(store, task) },
     { key: "workload", title: "Workload", cell: (task) => `${task.desired.namespace}/${task.desired.workload}` },
     { key: "slot", title: "Slot", kind: "number", cell: (task) => task.desired.slot, sort: (task) => task.desired.slot },
@@ -26,7 +28,7 @@ export function taskTable(store, name, items, values = {}, without = [], sort = 
   ];
   return new Table({
     isLoaded: () => store.listed,
-    name, values, rows: items, keyOf: (task) => task.desired.id, empty: "No tasks.", sort,
+    name, values, rows: items, keyOf: (task) => task.desired.id, empty: `No ${name.toLowerCase()}.`, sort,
     columns: columns.filter((column) => !without.includes(column.key)),
   });
 }
@@ -37,7 +39,7 @@ export function tasks({ store }, parts, values) {
     const all = [...store.tasks.values()];
     return endedToo.checked ? all : all.filter((task) => !ended(task));
   };
-  const table = taskTable(store, "Tasks", items, values);
+  const table = taskTable(store, "Task", items, values);
   table.addTool(h("label", { class: "check" }, endedToo, "Show finished tasks"));
   const page = new Page("Tasks", h("h1", {}, "Tasks"), table.element);
   page.take = (next) => table.take(next);
@@ -49,10 +51,10 @@ export function task({ store, access }, { id }) {
   const facts = new Facts([
     ["State", (one) => stateOf(store, one), "state"],
     ["Message", (one) => one.observed?.message ?? ""],
-    ["Workload", (one) => h("a", { href: to("workloads", one.desired.namespace, one.desired.workload) }, `${one.desired.namespace}/${one.desired.workload}`)],
+    ["Service", (one) => h("a", { href: to("workloads", one.desired.namespace, one.desired.workload) }, `${one.desired.namespace}/${one.desired.workload}`)],
     ["Slot", (one) => one.desired.slot],
     ["Node", (one) => h("a", { href: to("nodes", one.desired.nodeId) }, one.desired.nodeId)],
-    ["Address", (one) => Object.entries(one.observed?.ports ?? {}).map(([name, port]) => `${name} ${one.observed.host}:${port}`).join(", "), "id"],
+    ["Address", (one) => Object.entries(one.observed?.ports ?? {}).map(([name, port]) => `${formatPort(name)} at ${one.observed.host}:${port}`).join(", "), "id"],
     ["Ready", (one) => readiness(store, one)],
     ["Attempt", (one) => (one.observed ? `${one.observed.attempt ?? 0}, ${one.observed.restarts ?? 0} restarts` : "")],
     ["Process", (one) => (Number(one.observed?.pid ?? 0) ? `pid ${one.observed.pid}` : "")],
@@ -62,7 +64,7 @@ export function task({ store, access }, { id }) {
     ["Started", (one) => moment(one.observed?.startedAtMs)],
     ["Finished", (one) => (Number(one.observed?.finishedAtMs ?? 0) ? moment(one.observed.finishedAtMs) : "")],
   ]);
-  const absent = h("p", { class: "dim" }, "This task no longer exists.");
+  const absent = h("p", { class: "dim" }, "This container no longer exists.");
   const terminal = buttonRow(linkButton("Open terminal", to("tasks", id, "terminal")));
   const update = () => {
     const isRunning = held() && stateOf(store, held()) === "RUNNING";
@@ -75,7 +77,7 @@ export function task({ store, access }, { id }) {
     const shown = new Facts([
       ["Image", (one) => one.image ?? "", "id"],
       ["Command", (one) => [...(one.command ?? []), ...(one.args ?? [])].join(" "), "id"],
-      ["Requests", (one) => `${cores(one.requests?.cpuMillicores)} cores, ${bytes(Number(one.requests?.memoryMb ?? 0) * 2 ** 20)}`],
+      ["Reserved", (one) => `${cores(one.requests?.cpuMillicores)} cores, ${bytes(Number(one.requests?.memoryMb ?? 0) * 2 ** 20)}`],
     ]);
     shown.update(spec ?? {});
     return spec ? shown.element : none("No details available.");

@@ -29,7 +29,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const bar = new ActionBar(access, WORKLOAD, { namespace, name }, announce);
   const facts = workloadFacts(store, id);
   const hidden = !access.maySee(namespace);
-  const absent = h("p", { class: "dim" }, hidden ? `You can only access workloads in these namespaces: ${access.namespaces.join(", ")}.` : "There is no workload with this name.");
+  const absent = h("p", { class: "dim" }, hidden ? `You can only access services in these projects: ${access.namespaces.join(", ")}.` : "There is no service with this name.");
   const problems = new ProblemList({ store, access, announce });
   let explained = null;
   const showProblems = () => problems.update(problemsOfWorkload(store.status, id, explained));
@@ -38,7 +38,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
     showProblems();
     return explanation(explained);
   }, { every: EXPLAIN_MS });
-  const tasks = taskTable(store, "Tasks", () => store.tasksFor(id).filter((task) => !ended(task) || failedLast(store, task)), {}, ["workload"], "slot");
+  const tasks = taskTable(store, "Container", () => store.tasksFor(id).filter((task) => !ended(task) || failedLast(store, task)), {}, ["workload"], "slot");
   const rollout = rolloutFacts();
   const rolloutSection = section("Rollout", rollout.element);
   const reached = new Loaded("Endpoints", async () => endpoints(await get(`${path}/endpoints`)));
@@ -53,7 +53,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
   const logs = new LazyView("logs/viewer.js#logsSection", { store }, { namespace, workload: name });
   const graphs = new LazyView("graphs/sections.js#workloadGraphs", namespace, name);
   const events = eventsOf({ store, access }, [`workload/${id}`]);
-  const body = h("div", { class: "page" }, problems.element, facts.element, why.element, exposed.element, rolloutSection, section("Tasks", tasks.element),
+  const body = h("div", { class: "page" }, problems.element, facts.element, why.element, exposed.element, rolloutSection, section("Containers", tasks.element),
     terminal,
     logs.element, reached.element, kept.element, uses.element, graphs.element, history.element, manifest.element);
   const update = () => {
@@ -62,7 +62,7 @@ export function workload({ store, access, announce }, { namespace, name }) {
     body.hidden = !absent.hidden;
     facts.update(one);
     bar.update(one, store.rollouts.get(id));
-    rolloutSection.hidden = !store.rollouts.has(id);
+    rolloutSection.hidden = !store.rollouts.has(id) || store.rollouts.get(id).phase === "ROLLOUT_PHASE_COMPLETED";
     rollout.update(store.rollouts.get(id));
   };
   let generation = held()?.record.generation;
@@ -101,16 +101,16 @@ function workloadFacts(store, id) {
   const sum = (one) => one.summary ?? {};
   return new Facts([
     ["State", (one) => word(stateWithOutages(store.status, id, one.summary)), "state"],
-    ["Tasks", (one) => (Number(sum(one).running ?? 0) || !Number(sum(one).completed ?? 0) ? `${progress(one)} running, ${sum(one).ready ?? 0} ready` : progress(one))],
+    ["Containers", (one) => (Number(sum(one).running ?? 0) || !Number(sum(one).completed ?? 0) ? `${progress(one)} running, ${sum(one).ready ?? 0} ready` : progress(one))],
     ["Unknown", (one) => Number(sum(one).unknown ?? 0) || ""],
     ["Completed", (one) => Number(sum(one).completed ?? 0) || ""],
     ["Failed", (one) => Number(sum(one).failed ?? 0) || ""],
-    ["Updated", (one) => Number(sum(one).active ?? 0) > 0 && `${sum(one).updated ?? 0} of ${sum(one).active ?? 0} tasks use the latest template`],
+    ["Updated", (one) => Number(sum(one).active ?? 0) > Number(sum(one).updated ?? 0) && `${sum(one).updated ?? 0} of ${sum(one).active ?? 0} containers use the latest template`],
     ["Image", ({ record }) => record.spec?.image, "id"],
     ["Command", ({ record }) => [...(record.spec?.command ?? []), ...(record.spec?.args ?? [])].join(" "), "id"],
-    ["Executor", (one) => word(one.record.spec?.executor, "EXECUTOR_KIND_")],
-    ["Requests", (one) => `${cores(one.record.spec?.requests?.cpuMillicores)} cores, ${megabytes(one.record.spec?.requests?.memoryMb)} per task`],
-    ["Labels", (one) => Object.entries(one.record.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
+    ["Executor", ({ record }) => !record.spec?.image && word(record.spec?.executor, "EXECUTOR_KIND_")],
+    ["Reserved", (one) => `${cores(one.record.spec?.requests?.cpuMillicores)} cores, ${megabytes(one.record.spec?.requests?.memoryMb)} per container`],
+    ["Labels", (one) => Object.entries(one.record.labels ?? {}).filter(([key]) => !key.startsWith("cloudless.io/")).map(([key, value]) => `${key}=${value}`).join(", ")],
     ["Priority", (one) => Number(one.record.spec?.priority ?? 0) || ""],
     ["Created", (one) => moment(one.record.createdAtMs)],
     ["Last modified", (one) => `${moment(one.record.updatedAtMs)}, generation ${one.record.generation ?? 0}`],

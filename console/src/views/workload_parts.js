@@ -3,7 +3,7 @@
 
 import { h } from "../dom.js";
 import { none } from "../facts.js";
-import { bytes, cores, moment, word } from "../format.js";
+import { bytes, cores, formatPort, moment, word } from "../format.js";
 import { to } from "../router.js";
 import { problemsOf, withCode } from "../problems/list.js";
 import { plainTable } from "../table.js";
@@ -49,24 +49,24 @@ export function exposure({ address, entries = [], faults = [] }) {
   const shown = [...(address && entries.some((one) => one.kind === "name") ? [{ kind: "address", address }] : []), ...entries.slice(0, SHOWN_MAX)];
   const place = (one) => (one.kind === "url" && !one.address.includes("*")
     ? h("a", { href: one.address, target: "_blank", rel: "noreferrer" }, one.address) : h("code", {}, one.address));
-  const rows = shown.map((one) => [one.kind, place(one), one.port ?? "", one.note ?? ""]);
+  const rows = shown.map((one) => [one.kind, place(one), formatPort(one.port), withCode(one.note ?? "")]);
   return [
-    rows.length ? plainTable(["Kind", "Address", "Port", "Note"], rows, "Addresses") : none("This workload has no service ports, published ports or routes."),
+    rows.length ? plainTable(["Kind", "Address", "Port", "Note"], rows, "Addresses") : none("This service has no ports or routes."),
     faults.map((fault) => h("p", {}, h("strong", {}, "Warning: "), withCode(fault))),
   ];
 }
 
 export function endpoints({ endpoints: found = [] }) {
   if (!found.length) return none("No endpoints are ready.");
-  return plainTable(["Port", "Address", "Task", "Node", "Zone"], found.slice(0, SHOWN_MAX).map((one) => [
-    one.portName ?? "", h("code", {}, Number(one.port ?? 0) ? `${one.host}:${one.port}` : one.host ?? ""),
+  return plainTable(["Port", "Address", "Container", "Node", "Zone"], found.slice(0, SHOWN_MAX).map((one) => [
+    formatPort(one.portName), h("code", {}, Number(one.port ?? 0) ? `${one.host}:${one.port}` : one.host ?? ""),
     h("a", { href: to("tasks", one.taskId) }, one.taskId), h("a", { href: to("nodes", one.nodeId) }, one.nodeId),
     [one.zone, one.doubtful ? " (node unreachable)" : ""]]), "Endpoints");
 }
 
 export function volumes({ volumes: found = [] }) {
   if (!found.length) return none("No persistent volumes.");
-  return plainTable(["Name", "State", "Node", "Task", "Created"], found.slice(0, SHOWN_MAX).map((one) => [
+  return plainTable(["Name", "State", "Node", "Container", "Created"], found.slice(0, SHOWN_MAX).map((one) => [
     h("a", { href: to("volumes", one.namespace, one.name) }, one.name), word(one.state), one.nodeId ? h("a", { href: to("nodes", one.nodeId) }, one.nodeId) : "",
     (one.taskIds ?? []).join(", "), moment(one.createdAtMs)]), "Volumes");
 }
@@ -81,8 +81,8 @@ export function revisions({ revisions: found = [] }) {
 
 export function usage({ tasks = [], silentNodeIds = [] }) {
   const silent = silentNodeIds.length ? h("p", { class: "dim" }, `No response from ${silentNodeIds.join(", ")}.`) : null;
-  if (!tasks.length) return [none("No running tasks."), silent];
-  return [plainTable(["Task", "Node", "Cores", "Core limit", "Memory", "Memory limit"], tasks.slice(0, SHOWN_MAX).map((one) => [
+  if (!tasks.length) return [none("No running containers."), silent];
+  return [plainTable(["Container", "Node", "Cores", "Core limit", "Memory", "Memory limit"], tasks.slice(0, SHOWN_MAX).map((one) => [
     h("a", { href: to("tasks", one.taskId) }, one.taskId), one.nodeId, amount(one.usage?.cpuMillicores, cores),
     limit(one.cpuLimitMillicores, cores), amount(one.usage?.memoryBytes, bytes),
     limit(one.memoryLimitMb, (value) => bytes(value * 2 ** 20))]), "Resource usage"), silent];

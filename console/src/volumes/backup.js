@@ -12,7 +12,7 @@ import { operationProgress } from "./status.js";
 export function openBackup(context, subject) {
   confirmRun(context, subject, "backup", {
     title: `Back up ${subject.namespace}/${subject.name}`,
-    text: "The volume's tasks keep running, but they may be frozen briefly so that the backup is consistent. "
+    text: "The volume's containers keep running, but they may be frozen briefly so that the backup is consistent. "
       + "The new backup counts toward the retention, so an older backup may expire.",
     verb: "Back up",
   });

@@ -49,7 +49,7 @@ function summary(volume, copies, offer) {
     h("div", { class: "card stack" }, factList(
       ["State", status.volumeBadge(volume)],
       ["Location", volume.drive || (volume.nodeId && link(volume.nodeId, "nodes", volume.nodeId))],
-      ["Used by", taskIds.length ? taskIds.map((id) => h("div", {}, link(id, "tasks", id))) : "No task"],
+      ["Used by", taskIds.length ? taskIds.map((id) => h("div", {}, link(id, "tasks", id))) : "No container"],
       ["Last restore", (isRestored || isUndone) && describeLastRestore(restore, isUndone)]),
     canUndo(volume, copies) && buttonRow(offer("undoRestore"))),
     isRestored && restore.message && warnings([`the restore was not undone: ${restore.message}`]),

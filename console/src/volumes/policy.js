@@ -21,7 +21,7 @@ const METHODS = {
   "": "Automatic", snapshot: "Snapshots in the pool", live: "Live copy of plain files",
   postgresql: "PostgreSQL dump", mysql: "MySQL or MariaDB dump",
 };
-const CONVERSION_NOTICE = "Unless the volume is already in the node's Btrfs pool, it moves there and its tasks restart "
+const CONVERSION_NOTICE = "Unless the volume is already in the node's Btrfs pool, it moves there and its containers restart "
   + "once. The pool never shrinks, and can halve database throughput.";
 const PERIODS = { keepLast: "Newest", keepDaily: "Daily", keepWeekly: "Weekly", keepMonthly: "Monthly" };
 

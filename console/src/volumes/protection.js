@@ -44,19 +44,19 @@ function describeGuarantees({ volumes, settings, standbyNodeId, restartedTaskIds
     ["Failover", `Automatic, if the standby is at most ${settings.maxLagS} s behind when the node fails.`],
     ["Downtime", `About ${downtimeS} s, plus the time that the application needs to start.`],
     ["Data loss", `${usualLoss} The worst case is ${maxLossS} s.`],
-    ["Isolation", "The tasks stop if their node cannot reach a majority of the coordinators for "
+    ["Isolation", "The containers stop if their node cannot reach a majority of the coordinators for "
       + `${settings.stopAfterS} s. They have ${settings.stopGraceS} s to exit, and they restart when contact returns.`],
   ];
   const manual = [
-    ["Failover", "Manual. If the node fails, the tasks are down until you select “Fail over”."],
-    ["Data loss", `${usualLoss} The worst case has no limit, because an isolated task keeps writing.`],
+    ["Failover", "Manual. If the node fails, the containers are down until you select “Fail over”."],
+    ["Data loss", `${usualLoss} The worst case has no limit, because an isolated container keeps writing.`],
   ];
   return factList(
     ["Volumes", joinNames(volumes)],
     ["Standby", standbyNodeId ? `On node ${standbyNodeId}` : "No node has been chosen yet."],
     ...(settings.failover === "FAILOVER_MODE_AUTO" ? automatic : manual),
     ["Performance", WRITE_COST],
-    ["Restarted tasks", restartedTaskIds.join(", ") || "None"]);
+    ["Restarted containers", restartedTaskIds.join(", ") || "None"]);
 }
 
 function describeStandby(standby) {
@@ -74,7 +74,7 @@ export function openUnprotect({ announce }, { namespace, name }) {
     ask({
       title,
       text: `The standby and all snapshots of ${joinNames(volumes) || name} will be deleted, so you can no longer `
-        + "fail over or revert. The tasks keep running with their data.",
+        + "fail over or revert. The containers keep running with their data.",
       verb: "Remove standby",
       danger: true,
       run: () => write().then(() => announce(`Volume ${name} no longer has a standby`)),

@@ -63,7 +63,7 @@ function describeRestore(plan) {
   const { capturedAtMs } = plan.volumes[0].restore.source;
   const content = stack(
     plan.volumes.map(describeSource),
-    factList(["Data from", timeAgo(capturedAtMs)], ["Restarted tasks", joinTasks(plan.volumes) || "None"]),
+    factList(["Data from", timeAgo(capturedAtMs)], ["Restarted containers", joinTasks(plan.volumes) || "None"]),
     replaced.length > 0 && notice("odd",
       `All writes to ${joinNames(replaced)} after ${zonedMoment(capturedAtMs)} will be undone.`,
       replaced.every(hasUsableData) && " The current data is kept as a copy, so you can undo the restore."),
@@ -121,7 +121,7 @@ function describeUndo({ volumes, warnings: messages }) {
   const switchedAtMs = Number(volumes[0].restore.switchedAtMs);
   return stack(
     h("p", {}, `The data from before the restore returns to ${joinNames(volumes)}.`),
-    factList(["Restarted tasks", joinTasks(volumes) || "None"]),
+    factList(["Restarted containers", joinTasks(volumes) || "None"]),
     notice("odd", `All writes since the restore${switchedAtMs ? ` at ${zonedMoment(switchedAtMs)}` : ""} will be `,
       "undone. The current data is kept as a copy until you delete it."),
     warnings(messages));
@@ -176,7 +176,7 @@ export function openCancel(context, { namespace, name }) {
 
 function describeCancellation(restore) {
   if (restore?.phase === "RESTORE_PHASE_UNDOING") {
-    return { text: "The volume keeps the restored data, and its tasks start again.", verb: "Stop the undo" };
+    return { text: "The volume keeps the restored data, and its containers start again.", verb: "Stop the undo" };
   }
   return {
     text: "Any downloaded data is discarded. The volume's data does not change, and the backup is kept.",

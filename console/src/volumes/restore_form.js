@@ -27,7 +27,7 @@ export class RestoreForm {
     const others = [
       {
         name: "newName", label: "Restore as a new volume (optional)", required: false,
-        hint: "Enter another name to leave the current volume and its tasks unchanged.",
+        hint: "Enter another name to leave the current volume and its containers unchanged.",
       },
       store.nodes.size > 1 && {
         name: "nodeId", label: "Node", type: "select", required: false,

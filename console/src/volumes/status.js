@@ -90,8 +90,8 @@ export function operationProgress(noun, { phase, nodeId, doneBytes, totalBytes }
 
 export function restoreProgress(restores) {
   const [{ phase, nodeId }] = restores;
-  if (phase === "RESTORE_PHASE_UNDOING") return progressNotice("stopping the tasks to undo the restore");
-  if (phase === "RESTORE_PHASE_SWITCHING") return progressNotice("stopping the tasks to switch to the restored data");
+  if (phase === "RESTORE_PHASE_UNDOING") return progressNotice("stopping the containers to undo the restore");
+  if (phase === "RESTORE_PHASE_SWITCHING") return progressNotice("stopping the containers to switch to the restored data");
   const waiting = restores.find((restore) => restore.message);
   if (waiting || !nodeId) return progressNotice(waiting?.message ?? "choosing a node for the restore");
   const sum = (read) => restores.reduce((total, restore) => total + Number(read(restore)), 0);
@@ -104,6 +104,6 @@ export const switchNoun = ({ kind }) => ({ SWITCH_KIND_FAILOVER: "failover", SWI
 
 export function switchProgress(volumeSwitch) {
   const { phase, message, nodeId } = volumeSwitch;
-  const step = phase === "SWITCH_PHASE_STOPPING" ? "stopping the tasks" : `preparing the data on node ${nodeId}`;
+  const step = phase === "SWITCH_PHASE_STOPPING" ? "stopping the containers" : `preparing the data on node ${nodeId}`;
   return progressNotice(`the ${switchNoun(volumeSwitch)} is in progress: ${message || step}`);
 }

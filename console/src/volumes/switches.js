@@ -16,7 +16,7 @@ export function openFailover(context, { namespace, name }) {
     const write = createVolumeWriter(VOLUME_ACTIONS.failOver, { namespace, name }, plan.volumes);
     const confirmation = {
       name: "hostIsOff", type: "checkbox", match: true, label: `Node ${plan.fromNodeId} is powered off`,
-      hint: "The cluster cannot stop the tasks on that node. If it is still running, two servers will accept writes.",
+      hint: "The cluster cannot stop the containers on that node. If it is still running, two servers will accept writes.",
     };
     ask({
       title,
@@ -47,7 +47,7 @@ export function openRevert(context, { namespace, name, number }) {
   prepare(title, loadPlan, ({ volumes, snapshot }) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.revert, { namespace, name }, volumes);
     const facts = factList(
-      ["Volumes", joinNames(volumes)], ["Taken before", snapshot.label], ["Restarted tasks", joinTasks(volumes)]);
+      ["Volumes", joinNames(volumes)], ["Taken before", snapshot.label], ["Restarted containers", joinTasks(volumes)]);
     ask({
       title,
       text: "Only the data is reverted, so the current release may repeat its migration. "

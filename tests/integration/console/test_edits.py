@@ -67,9 +67,9 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
 
     team.run("workload restart edited/web --no-wait")
     click(page, "Apply")
-    page.wait_for_selector("text=The workload web has changed since this plan")
+    page.wait_for_selector("text=The service web has changed since this plan")
     click(page, "Review again")
-    page.wait_for_selector("text=The workload has changed since you opened this form")
+    page.wait_for_selector("text=The service has changed since you opened this form")
     lose_next_response(page, "**/edit")
     click(page, "Apply")
     page.wait_for_selector("text=No coordinator responded")

@@ -41,6 +41,32 @@ DIALOGS = {
     "settings/notifications": ("Add destination",),
     "settings/backups": ("Add target",),
 }
+PROJECT_ROUTE = re.compile(r"$|deploy|(projects|workloads|volumes|tasks)/")
+INTERNAL_NAME = re.compile(r"docs/|person/|\bspec\.|\btcp-\d|\[\d+\]|scaled to zero")
+# Logs, manifests and commands are not the console's own words.
+READ_PROSE = """() => {
+  const scope = document.querySelector('dialog[open]') ?? document.querySelector('main');
+  const walker = document.createTreeWalker(scope, NodeFilter.SHOW_TEXT);
+  const texts = [];
+  while (walker.nextNode()) {
+    const { data, parentElement } = walker.currentNode;
+    if (!parentElement.closest('pre, textarea') && !data.startsWith('cloudless ')) texts.push(data);
+  }
+  return texts;
+}"""
+READ_LABELS = """() => [...(document.querySelector('dialog[open]') ?? document.querySelector('main'))
+  .querySelectorAll('h2, h3, th, dt, label, option, button, .empty')].map((element) => element.textContent)"""
+CLI_OPTION = re.compile(r"(?<!\S)--[a-z]")
+CLUSTER_TERM = re.compile(r"\b(namespace|workload|task)s?\b", re.IGNORECASE)
+
+
+def audit_wording(page, route):
+    """Return the texts of a project's page or dialog that a Compose user would not understand."""
+    if not PROJECT_ROUTE.match(route):
+        return []
+    texts = [text for text in page.evaluate(READ_PROSE) if INTERNAL_NAME.search(text) or CLI_OPTION.search(text)]
+    texts += filter(CLUSTER_TERM.search, page.evaluate(READ_LABELS))
+    return [f"{route or 'home'}: internal wording: {text}" for text in texts]
 
 
 def populate(team, directory):
@@ -129,10 +155,12 @@ def test_all_pages_are_accessible_and_show_markup_as_text(published, tmp_path):
         if route == "projects/shop/protection":
             page.locator("main", has_text="writes outside its volumes are lost").wait_for()
         faults += audit(page, route or "home")
+        faults += audit_wording(page, route)
         for label in DIALOGS.get(route, ()):
             page.locator("main").get_by_role("button", name=label).first.press("Enter")
             page.get_by_role("dialog").wait_for()
             faults += audit(page, f"dialog {route} {label}")
+            faults += audit_wording(page, route)
             page.keyboard.press("Escape")
             page.locator("main :focus", has_text=label).wait_for()
     assert not faults, "\n".join(faults)

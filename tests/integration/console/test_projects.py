@@ -52,10 +52,11 @@ def test_a_bound_user_sees_the_services_problems_routes_and_events_of_their_proj
     page.wait_for_selector("dialog[open]", state="detached")
 
     page.get_by_role("link", name="Events").click()
-    page.wait_for_selector("tr:has-text('Certificate') >> text=person/bob")
-    for events in (page.locator("main").inner_text(), team.run("events -n shop", CONFIG=tmp_path, CONTEXT="bob")):
-        assert "workload/shop/web" in events
-        assert "payroll" not in events
+    page.wait_for_selector("tr:has-text('Certificate') >> text='bob'")
+    shown, printed = page.locator("main").inner_text(), team.run("events -n shop", CONFIG=tmp_path, CONTEXT="bob")
+    assert "service web" in shown
+    assert "workload/shop/web" in printed
+    assert "payroll" not in shown + printed
 
     go(page, "topology")
     page.wait_for_selector(".chip >> text=shop/web/0")

@@ -26,7 +26,7 @@ def roll_back_a_service_and_a_volume(page):
     click(page, "Roll back to release 1")
     wait_for_text(page, "will be removed")
     submit(page, "Roll back", {"Type reverted to confirm": "reverted"})
-    wait_for_text(page, "The workload was deleted")
+    wait_for_text(page, "The service was deleted")
     close_after(page, "Release 3 is complete")
 
 

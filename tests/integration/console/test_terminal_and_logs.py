@@ -39,8 +39,8 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     page = team.open_as("bob", "operator", "terminal", tmp_path, "workloads/terminal/web")
     page.get_by_role("link", name="Open terminal").click()
     status, screen = page.locator(".terminal-status"), page.frame_locator("iframe").locator(".xterm-rows")
-    see(page.get_by_label("Task", exact=True), "web/0 on agent-1")
-    task_id = page.get_by_label("Task", exact=True).input_value()
+    see(page.get_by_label("Container", exact=True), "web/0 on agent-1")
+    task_id = page.get_by_label("Container", exact=True).input_value()
 
     def enter(command, expected):
         page.keyboard.insert_text(command)
@@ -108,7 +108,7 @@ def test_the_logs_of_a_project(team, tmp_path):
 
     deploy(team, tmp_path, "logged/db", "echo crash \\(é fixed")
     see(status, "3 matching lines.")
-    page.get_by_label("Task", exact=True).select_option(task_id)
+    page.get_by_label("Container", exact=True).select_option(task_id)
     see(status, "End of the logs. 2 matching lines.")
     page.get_by_label("Attempt").fill("1")
     see(status, "1 matching line.")

@@ -13,7 +13,6 @@ PARSE = """async text => {
   const { parseTime } = await import("./time_zone.js");
   try { return parseTime(text); } catch (error) { return error.message; }
 }"""
-REWORD = 'async text => (await import("./operations/requests.js")).replaceCommands(text)'
 
 
 @pytest.fixture(scope="module")
@@ -53,10 +52,3 @@ def test_an_entered_time_selects_the_same_instant_as_in_the_cli(page, text, expe
 )
 def test_a_time_that_is_ambiguous_or_impossible_is_rejected(page, text, error):
     assert error in page.evaluate(PARSE, text)
-
-
-def test_a_message_has_local_times_and_no_options(page):
-    hint = "use the nearest possible time: --at '2026-01-14T15:59:30Z' or --at '2026-07-14T15:59:30Z'"
-    assert page.evaluate(REWORD, hint) == "use the nearest possible time: 2026-01-14 16:59:30 or 2026-07-14 17:59:30"
-    command = "run `cloudless volume clone a b --at '2026-01-14T15:59:30Z'`"
-    assert page.evaluate(REWORD, command) == command
