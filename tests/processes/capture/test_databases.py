@@ -131,7 +131,7 @@ def database(request, daemon):
 
 
 def read_scripts(database):
-    section = GUIDE.read_text().split(f"### {database.name}\n")[1].split("\n##")[0]
+    section = GUIDE.read_text().split(f"### Optional scripts for {database.name}\n")[1].split("\n##")[0]
     return re.findall(r'title="(\w+)\.sh"\n(.*?)```', section, re.S)
 
 
