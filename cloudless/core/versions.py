@@ -130,7 +130,7 @@ def find_version_conflict(version: str, level: str) -> VersionConflict | None:
         return None
     return VersionConflict(
         f"cloudless version {version} is too old for this cluster, which is at feature level {level}",
-        f"use cloudless {level} or newer. To downgrade, you must restore a snapshot taken before the upgrade to "
+        f"use cloudless {level} or newer. To downgrade, you must restore a state backup taken before the upgrade to "
         f"{level}",
     )
 

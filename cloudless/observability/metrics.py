@@ -26,7 +26,7 @@ MEMBERS_MAX = 16
 HOSTS_MAX = 100
 PROBLEM_SERIES_MAX = 100
 STANDBY_SERIES_MAX = 100
-_STANDBY_BOUND = f"the metric has one series per protected volume, for at most {STANDBY_SERIES_MAX} volumes"
+_STANDBY_BOUND = f"the metric has one series per volume with a standby, for at most {STANDBY_SERIES_MAX} volumes"
 UNHEALTHY_WORKLOADS_MAX = 100
 """The maximum number of unhealthy workloads with their own series."""
 

@@ -99,7 +99,7 @@ async def verify_snapshot(snapshot: Path, manifest: Manifest, binary: EtcdBinary
     status = await read_snapshot_status(tool, snapshot)
     if status.revision > manifest.revision:
         raise CorruptBackup(
-            f"the snapshot is at revision {status.revision}, but the backup manifest specifies revision "
+            f"the etcd data is at revision {status.revision}, but the backup manifest specifies revision "
             f"{manifest.revision}"
         )
     # A lower revision means that the last writes were deletions that have since been compacted. Read the latest state.
@@ -154,7 +154,7 @@ def check_appended_hash(snapshot: Path) -> str:
         appended = file.read()
     whole.update(appended)
     if appended != database.digest():
-        raise CorruptBackup("the etcd snapshot failed its checksum verification")
+        raise CorruptBackup("the etcd data failed its checksum verification")
     return whole.hexdigest()
 
 

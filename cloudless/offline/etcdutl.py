@@ -50,7 +50,7 @@ async def read_snapshot_status(tool: Path, snapshot: Path) -> SnapshotStatus:
         document = json.loads(output)
         return SnapshotStatus(int(document["revision"]), int(document["totalKey"]))
     except (ValueError, KeyError, TypeError) as error:
-        raise CorruptBackup(f"cannot parse the snapshot status that etcdutl printed: {output[-200:]!r}") from error
+        raise CorruptBackup(f"cannot parse the status that etcdutl printed: {output[-200:]!r}") from error
 
 
 async def restore_snapshot(

@@ -48,7 +48,7 @@ async def download_state(repository: Repository, snapshot: ResticSnapshot, direc
     await asyncio.to_thread(shutil.rmtree, path.parent, ignore_errors=True)
     await repository.restore(snapshot.id, directory)
     if not path.exists():
-        raise CorruptBackup(f"snapshot {snapshot.id[:8]} does not contain the cluster state")
+        raise CorruptBackup(f"backup {snapshot.id[:8]} does not contain the cluster state")
     header = await asyncio.to_thread(check_file, path, None)
     target_name = layout.list_tag_values(snapshot, "target")[0]
     return DownloadedState(

@@ -144,7 +144,7 @@ def wait_for_pools(cluster: LocalCluster) -> None:
         nodes = cluster.call(LIST_NODES, ListNodesRequest()).nodes
         return sum("protect-volumes" in node.info.capabilities for node in nodes)
 
-    cluster.until(lambda: count_pools() == len(cluster.agents), "the nodes can store protected volumes")
+    cluster.until(lambda: count_pools() == len(cluster.agents), "the nodes can store volumes with standbys")
 
 
 def enable_proxy(agent: Process) -> None:

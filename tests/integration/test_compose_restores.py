@@ -98,7 +98,7 @@ def test_a_folder_survives_each_operation_that_selects_it_by_its_path(cluster, d
     must(run(f"{compose} exec -T app mv /db/install /db/row"))
     (volume,) = json.loads(run("volume list -o json").text)
     assert (volume["name"], volume["path"]) == ("dir-db-ac4780", "./db")
-    assert "dir-db-ac4780 (./db)" in run("protect wiki --check").text
+    assert "volume ./db" in run("protect wiki --check").text
     assert "in use" in run("volume delete wiki/./db -y").text
     must(run("backup run wiki/db --wait"))
     assert "./db" in run("backup status -n wiki").text

@@ -72,7 +72,7 @@ def test_uploads_that_another_checkout_lacks_are_deleted_only_after_a_confirmati
     for name in ("db.sqlite3", "photo.png"):
         (shell.folder / "data" / name).unlink()
     for message in (shell.compose("plan", code=1).stderr, shell.compose("up", "-d", "--yes", code=5).stderr):
-        assert "will be deleted from volume dir-data" in message
+        assert "will be deleted from its volume" in message
         assert re.findall(r"(?m)^ +(\S+)$", message) == ["photo.png"]
         assert "add --accept deleted-files" in message
     assert "photo.png" in shell.compose("exec", "app", "ls", "/data").stdout

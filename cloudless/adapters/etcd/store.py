@@ -168,7 +168,7 @@ class EtcdStore:
             while (response := await wait_on_call(call.read())) is not grpc.aio.EOF:
                 yield response.blob
         except (grpc.aio.AioRpcError, CallEnded) as error:
-            raise Unavailable(f"the etcd snapshot was interrupted: {_describe_error(error)}") from error
+            raise Unavailable(f"the export of the etcd data was interrupted: {_describe_error(error)}") from error
         finally:
             call.cancel()
 

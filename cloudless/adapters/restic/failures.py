@@ -70,7 +70,7 @@ CORRUPT = Cause(
     CorruptBackup, "the repository {} contains damaged data", "check the target's storage, and use another backup"
 )
 CORRUPT_SNAPSHOT_FILE = CORRUPT._replace(
-    hint="restic cannot remove a damaged snapshot; delete its file from the repository's `snapshots` directory"
+    hint="restic cannot remove a damaged backup; delete its file from the repository's `snapshots` directory"
 )
 NOT_REMOVED = Cause(
     TargetFailed, "cannot remove data from {}", "an append-only target needs separate credentials for pruning"
@@ -94,7 +94,7 @@ _LOCAL_DISK_FULL = Cause(
 _NO_CONFIG = Cause(
     TargetFailed,
     "the repository {} has keys but no config file",
-    "if it has no snapshots, its creation was interrupted; delete its `keys` directory in the target",
+    "if it has no backups, its creation was interrupted; delete its `keys` directory in the target",
 )
 _INCONCLUSIVE = Cause(
     TargetFailed, "cannot read {} reliably", "check the connection to the backup target, and its permissions"

@@ -113,7 +113,7 @@ class Repository:
         listed = await self._read_snapshots()
         absent = sorted(set(map(_require_id, expected_ids)) - {snapshot.id for snapshot in listed})
         if absent and (found := await self._read_snapshots(*absent)):
-            raise build_inconclusive_error(self._access.location, f"the listing omits snapshot {found[0].id[:8]}")
+            raise build_inconclusive_error(self._access.location, f"the listing omits backup {found[0].id[:8]}")
         return listed
 
     async def get_snapshot(self, snapshot_id: str) -> ResticSnapshot:
@@ -121,7 +121,7 @@ class Repository:
         if snapshots := await self._read_snapshots(_require_id(snapshot_id), skip_invalid=False):
             return snapshots[0]
         raise NotFound(
-            f"the repository {self._access.location} has no snapshot {snapshot_id[:8]}",
+            f"the repository {self._access.location} has no backup {snapshot_id[:8]}",
             hint="run `cloudless backup list` to see the available backups",
         )
 
@@ -226,7 +226,7 @@ class Repository:
         def read(line: str) -> None:
             match = re.match(r"finding data that is still in use for (\d+) snapshots", line)
             if match and int(match[1]) < snapshot_count:
-                detail = f"the listing has only {match[1]} of {snapshot_count} snapshots"
+                detail = f"the listing has only {match[1]} of {snapshot_count} backups"
                 raise build_inconclusive_error(self._access.location, detail)
 
         try:
@@ -242,7 +242,7 @@ class Repository:
             return result
         damaged = await self._read_snapshots(*sorted(result.damaged_ids))
         if len(damaged) != len(result.damaged_ids):
-            raise build_inconclusive_error(self._access.location, "two listings of the snapshots differ")
+            raise build_inconclusive_error(self._access.location, "two listings of the backups differ")
         return replace(result, damaged_ids=frozenset(snapshot.id for snapshot in damaged))
 
     async def check_structure(self) -> bool:
@@ -327,5 +327,5 @@ def _build_source(path: Path, parent_id: str) -> tuple[str, ...]:
 
 def _require_id(snapshot_id: str) -> str:
     if not re.fullmatch(r"[0-9a-f]{8,64}", snapshot_id):
-        raise NotFound(f"{snapshot_id!r} is not the ID of a snapshot")
+        raise NotFound(f"{snapshot_id!r} is not the ID of a backup")
     return snapshot_id

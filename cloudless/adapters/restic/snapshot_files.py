@@ -86,7 +86,7 @@ class SnapshotFiles:
         snapshot_id, _, root = self._root.partition(":/")
         snapshot = SnapshotFiles(self._repository, snapshot_id, "/", self._slots)
         if (entry := await snapshot.find([*root.encode().split(b"/"), *path])) is None:
-            raise BackupError(f"snapshot {snapshot_id[:8]} lacks a directory of the archive", hint="use another backup")
+            raise BackupError(f"backup {snapshot_id[:8]} lacks a directory of the archive", hint="use another backup")
         return entry
 
     async def _find_in_parent(self, path: Parts) -> Entry | None:

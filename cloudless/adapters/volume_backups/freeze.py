@@ -80,12 +80,14 @@ def _build_error(report: dict[str, Any], timeout_s: float) -> BackupError:
     match report.get("outcome"):
         case Outcome.EXPIRED:
             return FreezeTimeout(
-                f"the volume could not be copied within the freeze timeout of {timeout_s:g} s, so its tasks were "
+                f"the volume could not be copied within the freeze timeout of {timeout_s:g} s, so its containers were "
                 "resumed and the copy was discarded",
                 hint=TIMEOUT_HINT,
             )
         case Outcome.FAILED:
-            return BackupError(f"cannot freeze the tasks that write to the volume: {report['reason']}", hint=DUMP_HINT)
+            return BackupError(
+                f"cannot freeze the containers that write to the volume: {report['reason']}", hint=DUMP_HINT
+            )
         case _:
             return BackupError(
                 "the freeze ended before the volume was copied, so the copy was discarded", hint="run the backup again"

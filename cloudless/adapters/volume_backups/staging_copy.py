@@ -26,7 +26,7 @@ def require_short_freeze(pass_s: float, timeout_s: float) -> None:
     if pass_s > FROZEN_SPEEDUP_MAX * timeout_s:
         raise FreezeTimeout(
             f"copying the volume's changes takes about {pass_s:.1f} s, which exceeds the freeze timeout of "
-            f"{timeout_s:g} s, so its tasks were not paused",
+            f"{timeout_s:g} s, so its containers were not paused",
             hint=TIMEOUT_HINT,
         )
 

@@ -310,13 +310,13 @@ class VolumeCapture:
         if not await asyncio.to_thread(path.is_dir):
             raise BackupError(
                 f"the directory of volume {volume.name} is missing: {path}",
-                hint="check that the volume's task has started and that its disk is mounted on the node",
+                hint="check that the volume's container has started and that its disk is mounted on the node",
             )
         for entry in await self._image_volumes.locate_unmigrated(volume.id) if self._image_volumes else ():
             raise BackupError(
                 f"a backup of volume {volume.name} would be incomplete, because the data in {entry.path} is still "
                 f"stored in Docker volume {entry.short_name}",
-                hint=f"restart task {entry.task_id} to migrate the data",
+                hint=f"restart container {entry.task_id} to migrate the data",
             )
 
     def _staging_path(self, volume: HeldVolume) -> Path:

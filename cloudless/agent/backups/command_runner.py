@@ -109,8 +109,8 @@ def _select_mounts(request: CommandRequest) -> tuple[Volume, ...]:
     )
     if not mounts and not (name is not None and name.volume == IMAGE_VOLUME):
         raise BackupError(
-            f"cannot run the command, because the workload no longer mounts volume {request.volume_name}",
-            hint="add the volume to the workload again",
+            f"cannot run the command, because the service no longer mounts volume {request.volume_name}",
+            hint="add the volume to the service again",
         )
     return mounts
 

@@ -211,7 +211,7 @@ def _can_load(source: pb.SnapshotSource, tags: SnapshotTags) -> bool:
 def _build_load_error(tags: SnapshotTags) -> BackupError:
     cause, fix = "no restore command is configured", "set --restore-command in `backup enable`"
     if tags.method in PRESETS:
-        cause, fix = "no workload is available to load it", "deploy the database's workload"
+        cause, fix = "no service is available to load it", "deploy the database's service"
     return BackupError(
         f"the backup of volume {tags.volume_name} is a dump, and {cause}",
         hint=f"{fix}, or restore the dump as a file with --as",

@@ -41,8 +41,8 @@ def select_task(
     target = runner.starter.find_probe_target(task) if task is not None else None
     if target is None:
         raise BackupError(
-            f"cannot {action}, because no running task mounts volume {volume.name}",
-            hint=f"start workload {workload}" if workload else "start the workload",
+            f"cannot {action}, because no running container mounts volume {volume.name}",
+            hint=f"start service {workload}" if workload else "start the service",
         )
     return target
 

@@ -14,7 +14,7 @@ def require_layout(tree: Path, *, is_claim: bool) -> None:
     for directory in (tree, tree / CLAIM_DATA) if is_claim else (tree,):
         if directory.is_symlink() or not directory.is_dir():
             raise BackupVerificationFailed(
-                f"the snapshot is not a volume backup, because it has no directory named {directory.name}",
+                f"the stored data is not a volume backup, because it has no directory named {directory.name}",
                 hint="use another backup",
             )
 

@@ -72,8 +72,8 @@ class SnapshotCommands:
         source = self._source
         if not source.HasField("spec"):
             raise BackupError(
-                f"cannot run the check or restore command, because no workload mounts volume {source.volume_name}",
-                hint="deploy the workload first; the command runs with its image",
+                f"cannot run the check or restore command, because no service mounts volume {source.volume_name}",
+                hint="deploy the service first; the command runs with its image",
             )
         return CommandRequest(
             namespace=source.namespace,

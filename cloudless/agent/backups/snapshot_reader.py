@@ -65,7 +65,7 @@ class SnapshotReader:
         path = f"/{DUMP_FILE}" if tags.streamed else f"/{COPY_NAME}/{DUMP_FILE}"
         if (read_bytes := await self._stream(path, tags, phase, write)) != tags.size_bytes:
             raise BackupVerificationFailed(
-                f"the dump in snapshot {self._snapshot_id[:8]} has {read_bytes} bytes instead of {tags.size_bytes}",
+                f"the dump in backup {self._snapshot_id[:8]} has {read_bytes} bytes instead of {tags.size_bytes}",
                 hint="use another backup",
             )
 

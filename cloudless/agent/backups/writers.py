@@ -71,7 +71,7 @@ class VolumeWriters:
                 self._runner.freeze_gate.release()
         if hold.overrun_by:
             raise BackupError(
-                f"task {hold.overrun_by} had to start or stop while its volume was being copied",
+                f"container {hold.overrun_by} had to start or stop while its volume was being copied",
                 hint="run the backup again",
             )
         return freeze_s
@@ -90,7 +90,7 @@ class VolumeWriters:
         while task_ids := self._list_unsettled():
             if loop.time() > deadline_s:
                 raise BackupError(
-                    f"cannot freeze the volume's writers, because task {task_ids[0]} is still starting or stopping",
+                    f"cannot freeze the volume's writers, because container {task_ids[0]} is starting or stopping",
                     hint="run the backup again later",
                 )
             await asyncio.sleep(SETTLE_POLL_S)
@@ -119,15 +119,19 @@ class VolumeWriters:
             await _add_containers(executor, task.id, targets)
         elif not isinstance(executor, ProcessExecutor):
             raise BackupError(
-                f"cannot freeze task {task.id}, because its executor is not available",
+                f"cannot freeze container {task.id}, because its executor is not available",
                 hint="check that Docker is running on the node",
             )
         elif not executor.groups.can_freeze:
-            raise BackupError(f"cannot freeze task {task.id}, because the agent cannot use cgroups", hint=DUMP_HINT)
+            raise BackupError(
+                f"cannot freeze container {task.id}, because the agent cannot use cgroups", hint=DUMP_HINT
+            )
         elif cgroup := await asyncio.to_thread(executor.groups.prepare_freezer, task.id):
             targets.cgroups.append(cgroup)
         elif task.state is TaskState.RUNNING and os.path.exists(f"/proc/{task.pid}"):
-            raise BackupError(f"cannot freeze task {task.id}, because it has no cgroup", hint="restart the task")
+            raise BackupError(
+                f"cannot freeze container {task.id}, because it has no cgroup", hint="restart the container"
+            )
 
 
 async def _add_containers(executor: DockerExecutor, task_id: str, targets: _Targets) -> None:
@@ -136,7 +140,7 @@ async def _add_containers(executor: DockerExecutor, task_id: str, targets: _Targ
         cgroup = find_container_cgroup(pid, container["Id"])
         if cgroup is None:
             raise BackupError(
-                f"cannot freeze task {task_id}: its container has just exited, or the agent runs in a container and "
+                f"cannot freeze container {task_id}: it has just exited, or the agent runs in a container and "
                 "cannot access the host's cgroups",
                 hint=DUMP_HINT,
             )

@@ -41,7 +41,7 @@ PING_AFTER_S = 2.5
 PING_PERIOD_S = 1.0
 SAVE_PERIOD_S = 1.5
 """How often the lease is saved, so that a restarted agent does not stop its tasks."""
-NO_LEASE = "waiting for the coordinators to confirm that the task's protected volume is still on this node"
+NO_LEASE = "waiting for the coordinators to confirm that the container's volume is still on this node"
 
 SendDeadlines = Callable[[Sequence[FenceDeadline]], Awaitable[None]]
 """A callback that replaces the deadlines of the watchdog. It raises OSError if no watchdog is available."""

@@ -117,6 +117,7 @@ def _print_line(options: Options, event: EventRecord) -> None:
     from cloudless.cli.output.object_views import severity
     from cloudless.cli.output.serialization import to_plain
     from cloudless.cli.output.terminal import echo_lines
+    from cloudless.core.text.folder_names import replace_folder_names
 
     if options.output == "json":
         # Print one object per line, because a JSON array cannot be closed while the stream is open.
@@ -129,4 +130,5 @@ def _print_line(options: Options, event: EventRecord) -> None:
         click.echo(f"event/{event.id}")
     else:
         at = time.strftime("%H:%M:%S", time.localtime(event.at_ms / 1000))
-        click.echo(f"{at}  {severity(event):<7}  {event.kind:<20}  {event.subject:<28}  {event.message}")
+        message = replace_folder_names(event.message)
+        click.echo(f"{at}  {severity(event):<7}  {event.kind:<20}  {event.subject:<28}  {message}")

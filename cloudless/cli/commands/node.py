@@ -287,7 +287,7 @@ def drain(
     A task is stopped once its replacement is running. If there is no capacity for a replacement, tasks are stopped only
     while enough replicas stay available. Run `uncordon` to cancel the drain.
 
-    Protected volumes move to their standbys without losing data, which briefly stops their tasks.
+    A volume with a standby moves to it without losing data, which briefly stops its containers.
     """
     from cloudless.cli.interaction.batch_errors import defer_errors
     from cloudless.cli.interaction.stranded_volumes import confirm_drain, warn_stopped

@@ -29,7 +29,7 @@ from cloudless.errors import Denied, InvalidSpec, NotFound
 
 @click.group(cls=LazyGroup)
 def volume() -> None:
-    """Manage persistent volumes. A persistent volume keeps its data when tasks are replaced.
+    """Manage persistent volumes. A persistent volume keeps its data when containers are replaced.
 
     For a relative bind mount, pass the path instead of a name: ./db in the project's directory, or PROJECT/./db.
     """
@@ -56,7 +56,7 @@ def list_volumes(deleted: bool) -> None:
         options,
         VOLUMES,
         volumes,
-        empty="no persistent volumes found; set `persistent: true` on a volume in a manifest to create one",
+        empty="no volumes found",
     )
 
 
@@ -116,7 +116,7 @@ volume.add_command(volume_undo.revert)
     type=NODE,
     default="",
     metavar="NODE",
-    help="Node to create the volume on. Default: the node with the namespace's other volumes, if any; "
+    help="Node to create the volume on. Default: the node with the project's other volumes, if any; "
     "otherwise, a node with Docker and enough free space.",
 )
 @click.option("--subpath", default="", metavar="DIR", help="Import only this directory of the source.")
@@ -124,8 +124,8 @@ volume.add_command(volume_undo.revert)
 def import_(name: str, source: str, node_id: str, subpath: str, request_id: str) -> None:
     """Create volume NAME from an archive or a directory, preserving file ownership and permissions.
 
-    NAME is a claim, the path of a relative bind mount, or WORKLOAD.VOLUME.SLOT. The command fails if the volume already
-    exists. Stop any program that writes to the source files first.
+    NAME is a named volume, the path of a relative bind mount, or WORKLOAD.VOLUME.SLOT. The command fails if the volume
+    already exists. Stop any program that writes to the source files first.
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
@@ -160,13 +160,14 @@ def import_(name: str, source: str, node_id: str, subpath: str, request_id: str)
     type=Duration(),
     default="10s",
     show_default=True,
-    help="Fail the export if it would freeze the volume's tasks for longer.",
+    help="Fail the export if it would freeze the volume's containers for longer.",
 )
 @click.option("--yes", "-y", is_flag=True, help="Replace an existing file without asking.")
 def export(name: str, destination: str, volume_id: str, freeze_timeout: float, yes: bool) -> None:
     """Save the files of volume NAME as a tar archive, which `volume import` accepts.
 
-    The archive is consistent even if tasks are writing to the volume. As in a backup, the tasks may be frozen briefly.
+    The archive is consistent even if containers are writing to the volume. As in a backup, they may be frozen
+    briefly.
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
@@ -183,7 +184,7 @@ def export(name: str, destination: str, volume_id: str, freeze_timeout: float, y
     output = nullcontext(echo_bytes) if to_stdout else create_archive(Path(destination))
     with options.client() as client, output as write:
         summary = export_volume(client, namespace, name, write, volume_id=volume_id, freeze_timeout_s=freeze_timeout)
-    freeze = f"; the tasks were frozen for {summary.freeze_s:.2f} s" if summary.freeze_s else ""
+    freeze = f"; the containers were frozen for {summary.freeze_s:.2f} s" if summary.freeze_s else ""
     click.echo(f"exported {format_size(summary.size_bytes)}{freeze}", err=True)
     if not to_stdout:
         show_done(options, "volume", qualified(namespace, name), f"exported to {destination}")
@@ -207,13 +208,13 @@ def move(
     request_id: str,
     dry_run: bool,
 ) -> None:
-    """Move volume NAME and its task to another node.
+    """Move volume NAME and its container to another node.
 
-    The task is stopped, the data is copied, and the task starts on the new node. The original data is kept until the
-    copy is complete. If the move fails, the task starts again on its original node. Any other volumes that the task
-    needs are also moved.
+    The container is stopped, the data is copied, and the container starts on the new node. The original data is kept
+    until the copy is complete. If the move fails, the container starts again on its original node. Any other volumes
+    that the container needs are also moved.
 
-    A protected volume is copied while its task runs. The task stops only for the transfer of the last changes.
+    A volume with a standby is copied while its container runs, which stops only for the transfer of the last changes.
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
@@ -276,7 +277,7 @@ def move(
 def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, request_id: str) -> None:
     """Replace the data of volume NAME with one of its stored copies.
 
-    The next task starts on that node and uses the adopted data. The previous data is kept as a copy. If you do not
+    The next container starts on that node and uses the adopted data. The previous data is kept as a copy. If you do not
     select a copy with --node or --id, running the command again switches back.
     """
     from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
@@ -317,18 +318,20 @@ def adopt(name: str, node_id: str, volume_id: str, yes: bool, if_revision: int, 
 @click.argument("name", type=VOLUME)
 @yes_option
 @click.option(
-    "--host-is-off", is_flag=True, help="For a volume on a network drive, confirm that its task's host is powered off."
+    "--host-is-off",
+    is_flag=True,
+    help="For a volume on a network drive, confirm that its container's host is powered off.",
 )
 @request_id_option
 @if_revision_option("volume")
 def release(name: str, yes: bool, host_is_off: bool, if_revision: int, request_id: str) -> None:
-    """Detach volume NAME from a node that is permanently lost. The next task starts with an empty volume.
+    """Detach volume NAME from a node that is permanently lost. The next container starts with an empty volume.
 
-    The next task can start on any node. No data is deleted: if the node comes back, you can recover the data with
+    The next container can start on any node. No data is deleted: if the node comes back, you can recover the data with
     `volume adopt`. The volume of a relative bind mount starts with the files that `up` last uploaded.
 
     A volume on a network drive keeps its data. Release such a volume only when the unresponsive node is powered off, so
-    that its task can no longer write to the drive.
+    that its container can no longer write to the drive.
     """
     from cloudless.cli.interaction.volume_prompts import confirm_release
     from cloudless.cli.output.formats import show_done
@@ -381,7 +384,7 @@ def delete(
 ) -> None:
     """Delete persistent volumes, or leftover copies of their data.
 
-    A volume cannot be deleted while a task uses it. You can undo the deletion for 24 hours with `volume undelete`,
+    A volume cannot be deleted while a container uses it. You can undo the deletion for 24 hours with `volume undelete`,
     unless the node runs low on disk space. If a name refers to several data directories, select one with --node or
     --id.
     """
@@ -441,7 +444,7 @@ def delete(
 @volume.command("undelete", cls=Command)
 @click.argument("name")
 @click.option(
-    "--as", "new_name", default="", metavar="NAME", help="Restore the volume under this name in the same namespace."
+    "--as", "new_name", default="", metavar="NAME", help="Restore the volume under this name in the same project."
 )
 @click.option("--node", "node_id", type=NODE, default="", metavar="NODE", help="Node to restore the volume on.")
 @click.option("--id", "volume_id", default="", metavar="ID", help="Restore the deleted volume with this ID.")
@@ -462,7 +465,7 @@ def undelete(name: str, new_name: str, node_id: str, volume_id: str, request_id:
     namespace, name = resolve_volume(name)
     new_name = build_new_name(new_name.removeprefix(f"{namespace}/"), name)
     if "/" in new_name:
-        raise click.UsageError(f"--as cannot move the volume out of namespace {namespace}; specify only the new name")
+        raise click.UsageError(f"--as cannot move the volume out of project {namespace}; specify only the new name")
     with options.client() as client:
         node_id = undelete_volume(
             client, namespace, name, new_name=new_name, node_id=node_id, volume_id=volume_id, request_id=request_id

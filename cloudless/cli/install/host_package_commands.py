@@ -25,7 +25,7 @@ done
 echo "$output\""""
 """On a new server, an automatic update often holds the lock, and `apt-get update` has no option to wait for it."""
 WIREGUARD_PACKAGES = frozenset({"wireguard-tools", "wireguard-go"})
-NO_BTRFS = "the kernel does not support Btrfs, so this host cannot store protected volumes; backups still work"
+NO_BTRFS = "the kernel does not support Btrfs, so this host cannot use standbys; backups still work"
 _PACKAGE_NAMES = {("dnf", "iproute2"): "iproute", ("zypper", "btrfs-progs"): "btrfsprogs"}
 
 

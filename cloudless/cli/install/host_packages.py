@@ -55,7 +55,7 @@ def install_btrfs_tools(settings: AgentSettings, progress: Progress) -> None:
     if not has_kernel_support():
         click.echo(f"warning: {NO_BTRFS}", err=True)
     elif not has_programs():
-        install_packages(("btrfs-progs",), has_programs, "this node cannot store protected volumes", progress)
+        install_packages(("btrfs-progs",), has_programs, "this node cannot use standbys", progress)
 
 
 def warn_about_missing_docker(settings: AgentSettings) -> None:

@@ -157,7 +157,7 @@ def _require_fast_restart(role: str, fence_s: float) -> None:
             return
     raise Unavailable(
         f"the {role} was not restarted, because that would take about {restart_s:.1f} s on this host, and the fence "
-        f"of a protected volume or `stopAfter` can stop a task after {allowed_s:g} s",
+        f"of a volume or `stopAfter` can stop a task after {allowed_s:g} s",
         hint="the cluster keeps working with both versions. Try again when the host is less busy, or run `cloudless "
         "upgrade --allow-task-restart` to accept that the fenced tasks may restart",
     )

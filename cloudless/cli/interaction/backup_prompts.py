@@ -36,7 +36,7 @@ def confirm_restore(plan: RestoreVolumeBackupResponse) -> None:
 
 
 def _describe_restore(volumes: Sequence[PersistentVolume]) -> list[str]:
-    lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {volumes[0].namespace}"]
+    lines = [f"Cluster:   {describe_cluster()}", f"Project:   {volumes[0].namespace}"]
     lines += [f"  {describe_volume_name(volume.name)}: {_describe_source(volume)}" for volume in volumes]
     lines += _describe_tasks(volumes)
     if any(volume.state in ("IN_USE", "FREE") for volume in volumes):
@@ -82,7 +82,7 @@ def confirm_undo(volumes: Sequence[PersistentVolume]) -> None:
 
 
 def _describe_undo(volumes: Sequence[PersistentVolume]) -> list[str]:
-    lines = [f"Cluster:   {describe_cluster()}", f"Namespace: {volumes[0].namespace}"]
+    lines = [f"Cluster:   {describe_cluster()}", f"Project:   {volumes[0].namespace}"]
     for volume in volumes:
         lines.append(
             f"  {describe_volume_name(volume.name)}: restored at {format_backup_time(volume.restore.ordered_at_ms)}"

@@ -17,6 +17,7 @@ import click
 from cloudless.cli.options import volume_names
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.output.formats import show_result
+from cloudless.cli.output.wrapping import echo_wrapped
 from cloudless.client.operations.backups.volumes.backups import KEY_PENDING_WARNING
 from cloudless.client.operations.backups.volumes.targets import (
     confirm_recovery_key,
@@ -126,7 +127,7 @@ def warn_about_key_location(key_file: Path) -> Iterator[str]:
 
 
 def _confirm_delivery(client: Client, key: str, key_file: Path | None, advice: str) -> None:
-    click.echo(f"The recovery key was written to {key_file}. {advice}" if key_file else advice, err=True)
+    echo_wrapped([f"The recovery key was written to {key_file}. {advice}" if key_file else advice], err=True)
     confirm_recovery_key(client, key)
 
 

@@ -42,7 +42,7 @@ def describe_volume_deletion(client: Client, volume: PersistentVolume, *, purge:
 def _find_obstacle(client: Client, volume: PersistentVolume) -> str:
     # A removed node never reports that its tasks have stopped.
     if volume.task_ids and any(node.id == volume.node_id for node in list_nodes(client)):
-        return f"in use by task {', '.join(volume.task_ids)}"
+        return f"in use by container {', '.join(volume.task_ids)}"
     if volume.drive:
         return "on a network drive"
     return {"MOVING": "being moved", "RESTORING": "being restored"}.get(volume.state, "")

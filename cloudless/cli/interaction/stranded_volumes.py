@@ -26,7 +26,7 @@ def confirm_drain(client: Client, node_id: str, *, assume_yes: bool) -> None:
     for warning in warnings:
         warn(f"node/{node_id}: {warning}")
     if warnings and not assume_yes:
-        confirm(build_prompt(client, [], f"Drain node {node_id} and restart these tasks without their data?"))
+        confirm(build_prompt(client, [], f"Drain node {node_id} and restart these containers without their data?"))
 
 
 def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> None:
@@ -36,8 +36,8 @@ def warn_stopped(client: Client, node_id: str, bound: Iterable[BoundTask]) -> No
     used = {qualified(task.namespace, task.volume) for task in bound}
     for name in sorted(used.intersection(list_stranded_volumes(client, node_id)) if used else ()):
         warn(
-            f"the task that uses volume {name} cannot run, because the volume is still on the drained node. "
-            f"To start the task, run `cloudless node uncordon {node_id}` or `cloudless volume move {name} --to NODE`"
+            f"the container that uses volume {name} cannot run, because the volume is still on the drained node. "
+            f"To start it, run `cloudless node uncordon {node_id}` or `cloudless volume move {name} --to NODE`"
         )
 
 
@@ -55,13 +55,13 @@ def warn_removed(node_id: str, volumes: Sequence[PersistentVolume], backups: Seq
     """Warn about the volumes and backups that remain on a removed node, and explain how to continue without them."""
     if names := _format_names(volume for volume in volumes if not has_backup_elsewhere(volume)):
         warn(
-            f"node {node_id} has the only copy of these volumes: {names}. Tasks that use "
+            f"node {node_id} has the only copy of these volumes: {names}. Containers that use "
             "them will wait until the node's agent runs again, or until you abandon the data with `cloudless volume "
             "release`"
         )
     if names := _format_names(filter(has_backup_elsewhere, volumes)):
         warn(
-            f"node {node_id} has the current data of these volumes: {names}. Tasks that use them will wait "
+            f"node {node_id} has the current data of these volumes: {names}. Containers that use them will wait "
             "until the node's agent runs again, or until you run `cloudless backup restore VOLUME`"
         )
     if backups:

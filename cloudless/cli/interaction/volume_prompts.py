@@ -16,7 +16,7 @@ from cloudless.cli.output.standby_views import describe_loss
 from cloudless.client.operations.volumes.backup_locations import has_backup_elsewhere
 from cloudless.client.operations.volumes.volume_lookup import inspect_volumes
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.text.folder_names import add_folder_paths, find_folder_path, is_folder_name
+from cloudless.core.text.folder_names import find_folder_path, is_folder_name, replace_folder_names
 from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.data_directory_selection import describe_data
 from cloudless.rpc.v1.volume_pb2 import GetVolumeResponse, PersistentVolume, VolumeDetails
@@ -37,8 +37,8 @@ def confirm(prompt: str, *, option: str = "--yes") -> None:
     """
     *details, question = prompt.split("\n")
     for line in details:  # separately, because the terminal guard indents the continuation lines of a write
-        click.echo(add_folder_paths(line), err=True)
-    confirm_plan(question, yes=False, option=option)
+        click.echo(replace_folder_names(line), err=True)
+    confirm_plan(replace_folder_names(question), yes=False, option=option)
 
 
 def build_deletion_prompt(client: Client, volumes: Sequence[PersistentVolume], *, purge: bool = False) -> str:
@@ -108,9 +108,9 @@ def build_prompt(client: Client, volumes: Sequence[PersistentVolume], question: 
 def _format_prompt(volumes: Sequence[PersistentVolume], details: Sequence[VolumeDetails], question: str) -> str:
     lines = [f"Cluster:   {describe_cluster()}"]
     for namespace in sorted({volume.namespace for volume in volumes}):
-        lines.append(f"Namespace: {namespace}")
+        lines.append(f"Project:   {namespace}")
         lines += [
-            f"  {add_folder_paths(_describe_volume(volume, detail))}"
+            f"  {replace_folder_names(_describe_volume(volume, detail))}"
             for volume, detail in zip(volumes, details, strict=True)
             if volume.namespace == namespace
         ]
@@ -134,7 +134,7 @@ def confirm_failover(client: Client, plan: FailOverVolumeResponse, *, yes: bool,
     if plan.needs_confirmation and not host_is_off:
         lines = [
             *describe_loss(plan),
-            f"The cluster cannot stop the tasks on node {plan.from_node_id}. If the host is still running, two "
+            f"The cluster cannot stop the containers on node {plan.from_node_id}. If the host is still running, two "
             "servers will accept writes.",
             f"Is node {plan.from_node_id} powered off, and do you want to fail over to node {plan.to_node_id}?",
         ]
@@ -151,9 +151,9 @@ def confirm_release(client: Client, response: GetVolumeResponse, name: str, *, y
     """Ask what the options have not answered. `name` includes the namespace. Raises Abort or Conflict."""
     volume = response.volume
     if volume.drive and not host_is_off:
-        node = f"node {volume.node_id}" if volume.node_id else "the node of its task"
+        node = f"node {volume.node_id}" if volume.node_id else "the node of its container"
         question = (
-            f"Is {node} powered off? If the node is still running, its task and a new task may both write to "
+            f"Is {node} powered off? If the node is still running, its container and a new container may both write to "
             f"{volume.drive} and corrupt the data."
         )
         confirm(build_prompt(client, [volume], question), option="--host-is-off")

@@ -41,7 +41,6 @@ def is_path(text: str) -> bool:
 def resolve_volume(text: str, *, exact: bool = False) -> tuple[str, str]:
     """Return the namespace and the name. With `exact`, another meaning of a name is only suggested."""
     from cloudless.client.operations.volumes.volume_paths import format_volume_argument, resolve_path
-    from cloudless.core.text.folder_names import describe_volume_name
 
     if is_path(text):
         with current().client() as client:
@@ -55,7 +54,7 @@ def resolve_volume(text: str, *, exact: bool = False) -> tuple[str, str]:
         return current().target(text)
     else:
         selected = match
-    click.echo(f"using volume {describe_volume_name('/'.join(selected))}", err=True)
+    _report_selection(text, *selected)
     return selected
 
 
@@ -66,9 +65,11 @@ def resolve_if_attended(text: str, *, yes: bool = False) -> tuple[str, str]:
 
 def resolve_with_prompt(text: str, *, yes: bool = False) -> tuple[str, str]:
     """Like `resolve_if_attended`, for a command that can discard data without a prompt of its own."""
+    from cloudless.client.operations.volumes.volume_paths import format_volume_argument
+
     selected = resolve_if_attended(text, yes=yes)
     if not is_path(text) and "/".join(selected) not in (text, f"{current().namespace or 'default'}/{text}"):
-        confirmation.confirm_plan(f"Apply the command to volume {'/'.join(selected)}?", yes=yes)
+        confirmation.confirm_plan(f"Apply the command to volume {format_volume_argument(*selected)}?", yes=yes)
     return selected
 
 
@@ -76,7 +77,7 @@ def resolve_new_volume(text: str) -> tuple[str, str]:
     """Return the namespace and the name of a volume that does not have to exist."""
     from cloudless.client.operations.artifacts.stored_artifacts import list_artifacts
     from cloudless.client.operations.volumes.volume_paths import list_known_names
-    from cloudless.core.text.folder_names import describe_volume_name, list_folder_names
+    from cloudless.core.text.folder_names import list_folder_names
 
     if not is_path(text):
         return current().target(text)
@@ -90,8 +91,15 @@ def resolve_new_volume(text: str) -> tuple[str, str]:
     project = _load_outline(namespace)
     is_file = file_name in known or (project is not None and Path(project.directory, Path(path).expanduser()).is_file())
     name = file_name if is_file else directory_name
-    click.echo(f"using volume {describe_volume_name(f'{namespace}/{name}')}", err=True)
+    _report_selection(text, namespace, name)
     return namespace, name
+
+
+def _report_selection(text: str, namespace: str, name: str) -> None:
+    from cloudless.client.operations.volumes.volume_paths import format_volume_argument
+
+    if (argument := format_volume_argument(namespace, name)) != text:
+        click.echo(f"using volume {argument}", err=True)
 
 
 def _locate_path(client: Client, text: str) -> tuple[str, str]:

@@ -9,19 +9,19 @@ from cloudless.errors import BadSettings, CloudlessError, FieldViolation, Invali
 
 def show_error(error: CloudlessError) -> None:
     """Print an error's message, problems and hint to stderr, each on its own line."""
-    from cloudless.core.text.folder_names import add_folder_paths
+    from cloudless.core.text.folder_names import replace_folder_names
 
     problems = getattr(error, "problems", ())
     if len(problems) <= len(error.message.splitlines()) and not isinstance(error, InvalidSpec | BadSettings):
         problems = ()  # the message already has a line for each problem
-    message = add_folder_paths(error.message)
+    message = replace_folder_names(error.message)
     if problems:
         message = f"refused: {len(problems)} problem{'s' * (len(problems) > 1)}"
     click.echo(click.style("error: ", fg="red", bold=True) + message, err=True)
     for problem in problems:
         click.echo(f"  {_format_problem(problem)}", err=True)
     if error.hint:
-        click.echo(click.style("hint: ", fg="cyan") + add_folder_paths(error.hint), err=True)
+        click.echo(click.style("hint: ", fg="cyan") + replace_folder_names(error.hint), err=True)
 
 
 def _format_problem(problem: FieldViolation) -> str:

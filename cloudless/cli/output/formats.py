@@ -71,13 +71,16 @@ _STYLES = {
 class Column(Generic[T]):
     """A table column with a heading and a function that formats each cell.
 
-    If `wide` is true, the column is shown only with `-o wide`. An `optional` column is omitted if all cells are "-".
+    If `wide` is true, the column is shown only with `-o wide`. An `optional` column is omitted if all cells have the
+    `default` value. A `secondary` column is omitted if the terminal is too narrow for the table.
     """
 
     heading: str
     cell: Callable[[T], str]
     wide: bool = False
     optional: bool = False
+    default: str = "-"
+    secondary: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +112,9 @@ def show_list(options: Options, listing: Listing[T], objects: Iterable[T], empty
         click.echo(empty or f"no {listing.kind}s", err=True)
     else:
         columns = [c for c in listing.columns if options.output == "wide" or not c.wide]
-        columns = [c for c in columns if not c.optional or any(c.cell(item) != "-" for item in items)]
-        show_table(options, [c.heading for c in columns], [[c.cell(item) for c in columns] for item in items])
+        columns = [c for c in columns if not c.optional or any(c.cell(item) != c.default for item in items)]
+        rows = [[c.cell(item) for c in columns] for item in items]
+        show_table(options, [c.heading for c in columns], rows, [c.heading for c in columns if c.secondary])
 
 
 def show_done(options: Options, kind: str, name: str, done: str) -> None:
@@ -127,6 +131,10 @@ def show_done(options: Options, kind: str, name: str, done: str) -> None:
     elif options.output == "yaml":
         click.echo("---")
         show_plain(options, {"kind": kind, "name": name, "done": done})
+    elif kind in ("volume", "backup-policy"):
+        from cloudless.core.text.folder_names import describe_volume_name
+
+        click.echo(f"{kind}/{describe_volume_name(name)} {done}")
     else:
         click.echo(f"{kind}/{name} {done}")
 
@@ -152,13 +160,15 @@ def show_plain(options: Options, value: Any) -> None:
         echo_lines(json.dumps(value, indent=2, ensure_ascii=False))
 
 
-def show_table(options: Options, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+def show_table(
+    options: Options, headings: Sequence[str], rows: Sequence[Sequence[str]], secondary: Sequence[str] = ()
+) -> None:
     """Print a borderless table with the given headings and rows."""
     terminal = sys.stdout.isatty()
     # `-o wide` never hides or wraps columns.
     width = _terminal_width() if terminal and options.output != "wide" else None
     styled = _style_statuses() if terminal and is_color_enabled(options) and _supports_colors() else None
-    echo_lines("\n".join(draw_table(headings, rows, width, styled)))
+    echo_lines("\n".join(draw_table(headings, rows, width, styled, secondary)))
 
 
 def _terminal_width() -> int:

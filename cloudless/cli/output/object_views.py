@@ -15,7 +15,7 @@ from cloudless.cli.output.formats import Column, Listing
 from cloudless.cli.output.serialization import format_enum, to_plain
 from cloudless.client.operations.volumes.move_progress import describe_move
 from cloudless.core.cluster.seeds.addresses import join_address
-from cloudless.core.text.folder_names import find_folder_path
+from cloudless.core.text.folder_names import describe_volume_name, replace_folder_names
 from cloudless.core.text.qualified_names import qualified as qualified
 from cloudless.core.text.workload_state import display_state
 from cloudless.rpc.v1.objects_pb2 import (
@@ -127,20 +127,19 @@ VOLUMES: Listing[PersistentVolume] = Listing(
     name=lambda v: qualified(v.namespace, v.name),
     plain=to_plain,
     columns=[
-        Column("NAMESPACE", lambda v: v.namespace),
-        Column("NAME", lambda v: v.name),
-        Column("FOLDER", lambda v: find_folder_path(v.name) or "-", optional=True),
+        Column("PROJECT", lambda v: v.namespace),
+        Column("NAME", lambda v: describe_volume_name(v.name)),
         Column("STATE", lambda v: v.state),
         Column("NODE", lambda v: v.node_id or "-"),
-        Column("TASK", lambda v: ",".join(v.task_ids) or "-"),
+        Column("CONTAINER", lambda v: ",".join(v.task_ids) or "-", secondary=True),
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
         Column("EXPIRES", lambda v: format_expiry(v) if v.expires_at_ms else "-", optional=True),
         Column("DRIVE", lambda v: v.drive or "-", wide=True),
-        Column("MOVE", describe_move),
+        Column("MOVE", describe_move, optional=True),
         Column("BACKUP", lambda v: format_age(v.last_backup_at_ms, now_ms())),
-        Column("VERIFIED", lambda v: format_age(v.last_verified_at_ms, now_ms())),
-        Column("RESTORE", _describe_restore),
-        Column("STANDBY", describe_standby),
+        Column("VERIFIED", lambda v: format_age(v.last_verified_at_ms, now_ms()), secondary=True),
+        Column("RESTORE", _describe_restore, optional=True),
+        Column("STANDBY", describe_standby, optional=True),
         Column("ID", lambda v: v.id or "-", wide=True),
         Column("REVISION", lambda v: str(v.revision or "-"), wide=True),
     ],
@@ -165,9 +164,8 @@ DELETED_VOLUMES: Listing[PersistentVolume] = Listing(
     name=lambda v: qualified(v.namespace, v.name),
     plain=to_plain,
     columns=[
-        Column("NAMESPACE", lambda v: v.namespace),
-        Column("NAME", lambda v: v.name),
-        Column("FOLDER", lambda v: find_folder_path(v.name) or "-", optional=True),
+        Column("PROJECT", lambda v: v.namespace),
+        Column("NAME", lambda v: describe_volume_name(v.name)),
         Column("NODE", lambda v: v.node_id),
         Column("AGE", lambda v: format_age(v.created_at_ms, now_ms())),
         Column("DELETED", lambda v: f"{format_age(v.deleted_at_ms, now_ms())} ago" if v.deleted_at_ms else "-"),
@@ -344,7 +342,7 @@ EVENTS: Listing[EventRecord] = Listing(
         Column("SEVERITY", severity),
         Column("KIND", lambda e: e.kind),
         Column("SUBJECT", lambda e: e.subject),
-        Column("MESSAGE", lambda e: e.message),
+        Column("MESSAGE", lambda e: replace_folder_names(e.message)),
         Column("ACTOR", lambda e: e.actor or "-", wide=True),
         Column("SOURCE", lambda e: e.source or "-", wide=True),
         Column("TERM", lambda e: str(e.term or "-"), wide=True),

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.cli.options.durations import format_age, format_duration
 from cloudless.cli.output.object_views import now_ms
+from cloudless.core.text.folder_names import replace_folder_names
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.problem_pb2 import ActiveSilence, ClusterProblem
@@ -81,7 +82,7 @@ def _format_details(problem: ClusterProblem, indent: str, *, with_fix: bool) -> 
     if problem.silenced_until_ms:
         yield indent + _describe_silence(problem.silenced_by, problem.silenced_until_ms, problem.silence_reason)
     if with_fix and problem.fix:
-        yield f"{indent}fix: {problem.fix}"
+        yield f"{indent}fix: {replace_folder_names(problem.fix)}"
 
 
 def _format_age(problem: ClusterProblem) -> str:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.client.progress import ProgressEvent, ProgressKind, WaitDelay, WaitStatus
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 
 if TYPE_CHECKING:
     from cloudless.etcd.progress import ProgressReporter
@@ -57,19 +57,20 @@ class Progress:
 
     def print_event(self, event: ProgressEvent) -> None:
         """Print a progress event of the client library."""
+        message = replace_folder_names(event.message)
         match event.kind:
             case ProgressKind.STEP_STARTED:
-                self._start_step(event.message)
+                self._start_step(message)
             case ProgressKind.STEP_UPDATED:
-                self._update_step(event.message, event.fraction)
+                self._update_step(message, event.fraction)
             case ProgressKind.STEP_FINISHED:
-                self._finish_step(event.message)
+                self._finish_step(message)
             case ProgressKind.STEP_FAILED:
-                self._fail_step(event.message)
+                self._fail_step(message)
             case ProgressKind.WAITING:
                 self._print_wait(event)
             case ProgressKind.INFO:
-                self.print_line(event.message)
+                self.print_line(message)
             case _:
                 self.print_line(_format_event(event))
 
@@ -100,12 +101,12 @@ class Progress:
                 self.print_line(_format_event(event))
         elif isinstance(event, WaitStatus):
             self._update_wait(event)
-        elif isinstance(event, WaitDelay) and add_folder_paths(event.message) not in self._shown:
+        elif isinstance(event, WaitDelay) and replace_folder_names(event.message) not in self._shown:
             self.print_line(_format_event(event))  # There is no terminal, or it is too narrow for the reason.
 
     def _update_wait(self, status: WaitStatus) -> None:
         if self._goal:
-            self._update_step(add_folder_paths(status.message))
+            self._update_step(replace_folder_names(status.message))
         else:
             self._wait_line = _format_event(status) if status.message else ""
             self._show(self._wait_line)
@@ -132,12 +133,19 @@ class Progress:
         if self._terminal:
             columns = shutil.get_terminal_size().columns
             self._shown = text.partition("\n")[0][: columns - 1]
-            click.echo("\r\x1b[K" + self._shown, err=True, nl=False)
+            _redraw(self._shown)
 
     def _end(self, text: str) -> None:
-        click.echo(("\r\x1b[K" if self._shown else "") + text, err=True)
+        if self._shown:
+            _redraw("")
+        click.echo(text, err=True)
         self._shown = ""
 
 
+def _redraw(text: str) -> None:
+    """Replace the current line. If colors are off, click would otherwise remove the sequence that erases it."""
+    click.echo("\r\x1b[K" + text, err=True, nl=False, color=True)
+
+
 def _format_event(event: ProgressEvent) -> str:
-    return f"{event.kind}: {add_folder_paths(event.message)}"
+    return f"{event.kind}: {replace_folder_names(event.message)}"

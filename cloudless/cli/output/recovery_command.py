@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from cloudless.cli.output.wrapping import wrap_command, wrap_line
 from cloudless.rpc.v1.volume_backup_pb2 import BackupTargetInfo
 
 
 def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Mapping[str, Any]) -> list[str]:
-    arguments = shlex.join(["--restore", target.url, "--key-file", str(key_file or "KEY_FILE")])
+    options = [shlex.join(["--restore", target.url]), shlex.join(["--key-file", str(key_file or "KEY_FILE")])]
     variables, credentials = {}, ""
     if target.url.startswith("s3://"):
         variables = {
@@ -23,7 +24,7 @@ def describe_recovery(target: BackupTargetInfo, key_file: Path | None, flags: Ma
     elif target.url.startswith("sftp://"):
         variables = {"SFTP_KEY_FILE": flags["ssh_key_file"] or "SSH_KEY_FILE"}
         credentials = "" if flags["ssh_key_file"] else "replace SSH_KEY_FILE with the target's SSH key, and "
-    prefix = "".join(f"{name}={shlex.quote(value)} " for name, value in variables.items() if value)
+    assignments = [f"{name}={shlex.quote(value)}" for name, value in variables.items() if value]
     note = "" if key_file else " (KEY_FILE contains the recovery key)"
-    command = f"{prefix}cloudless cluster create {arguments} USER@HOST..."
-    return [f"To recover on new hosts, {credentials}run this command{note}:", f"  {command}"]
+    command = wrap_command("  ", [*assignments, "cloudless cluster create", *options, "USER@HOST..."])
+    return [*wrap_line("", f"To recover on new hosts, {credentials}run this command{note}:"), *command]

@@ -9,11 +9,12 @@ from cloudless.cli.output.object_views import now_ms
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
+from cloudless.core.text.folder_names import replace_folder_names
 from cloudless.rpc.v1.volume_backup_pb2 import TargetRecovery
 
 
 def list_notes(targets: Iterable[TargetRecovery]) -> Iterator[str]:
-    return (f"  {recovery.target}: {note}" for recovery in targets for note in recovery.notes)
+    return (f"  {recovery.target}: {replace_folder_names(note)}" for recovery in targets for note in recovery.notes)
 
 
 def _format_recovery_point(recovery: TargetRecovery) -> str:
@@ -35,8 +36,8 @@ RECOVERY: Listing[TargetRecovery] = Listing(
         Column("TARGET", lambda recovery: recovery.target),
         Column("RECOVERABLE", lambda recovery: recovery.recoverable.lower()),
         Column("RECOVERY-POINT", _format_recovery_point),
-        Column("STATE-AGE", lambda recovery: format_age(recovery.state_saved_at_ms, now_ms())),
-        Column("IMAGES", _format_artifacts),
+        Column("STATE-AGE", lambda recovery: format_age(recovery.state_saved_at_ms, now_ms()), wide=True),
+        Column("IMAGES", _format_artifacts, secondary=True),
         Column("VOLUMES", lambda recovery: f"{recovery.recoverable_volume_count}/{recovery.volume_count}"),
     ],
 )

@@ -10,6 +10,7 @@ from cloudless.cli.output.formats import show_done, show_plain
 from cloudless.cli.output.object_views import describe_standby, format_expiry, now_ms, qualified
 from cloudless.cli.output.serialization import to_plain
 from cloudless.core.text.durations import format_age
+from cloudless.core.text.folder_names import describe_volume_name, replace_folder_names
 from cloudless.rpc.v1.objects_pb2 import FAILOVER_MODE_AUTO, SWITCH_PHASE_COMPLETED, SwitchKind, SwitchPhase
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from cloudless.rpc.v1.volume_protection_pb2 import FailOverVolumeResponse, ProtectVolumeResponse
@@ -38,11 +39,12 @@ def describe_guarantees(response: ProtectVolumeResponse, full_name: str) -> Iter
     if settings.failover == FAILOVER_MODE_AUTO:
         worst_loss = (
             f"The worst case is {response.max_loss_s:g} s: the standby is {settings.max_lag_s:g} s behind, and an "
-            "isolated task writes until it is stopped."
+            "isolated container writes until it is stopped."
         )
         fence_cost = (
-            f"The tasks stop if their node cannot reach a majority of the coordinators for {settings.stop_after_s:g} s."
-            f"\nThey have {settings.stop_grace_s:g} s to exit, and they restart automatically when contact returns."
+            "The containers stop if their node cannot reach a majority of the coordinators for "
+            f"{settings.stop_after_s:g} s.\nThey have {settings.stop_grace_s:g} s to exit, and they restart "
+            "automatically when contact returns."
         )
         yield "Failover", f"Automatic, if the standby is at most {settings.max_lag_s:g} s behind when the node fails."
         yield "Downtime", f"About {response.downtime_s:g} s, plus the time that the application needs to start."
@@ -50,11 +52,11 @@ def describe_guarantees(response: ProtectVolumeResponse, full_name: str) -> Iter
         yield "Price", f"{fence_cost}\n{write_cost}"
     else:
         yield "Failover", "Manual. To let the cluster fail over by itself, add --failover auto."
-        yield "Downtime", f"Until you run `cloudless volume failover {full_name}`."
-        yield "Data loss", f"{usual_loss}\nThe worst case has no limit, because an isolated task keeps writing."
+        yield "Downtime", f"Until you run `cloudless volume failover {describe_volume_name(full_name)}`."
+        yield "Data loss", f"{usual_loss}\nThe worst case has no limit, because an isolated container keeps writing."
         yield "Price", write_cost
     if task_ids := ", ".join(response.restarted_task_ids):
-        yield "Restart", f"These tasks restart once while the data moves to Btrfs: {task_ids}"
+        yield "Restart", f"These containers restart once while the data moves to Btrfs: {task_ids}"
 
 
 def describe_loss(failover: FailOverVolumeResponse) -> Iterator[str]:
@@ -71,13 +73,18 @@ def describe_protection(volume: PersistentVolume) -> Iterator[tuple[str, str]]:
     """Yield the details that `volume get` shows below the table."""
     settings, switch = volume.protection, volume.switch
     if volume.HasField("protection"):
-        fence = f"isolated tasks stop after {settings.stop_after_s:g} s and have {settings.stop_grace_s:g} s to exit"
+        fence = (
+            f"isolated containers stop after {settings.stop_after_s:g} s and have {settings.stop_grace_s:g} s to exit"
+        )
         yield "Standby", describe_standby(volume)
-        yield "Reason", volume.standby.message
+        yield "Reason", replace_folder_names(volume.standby.message)
         yield "Interval", f"{settings.interval_s:g} s"
         yield "Lag limit", f"{settings.max_lag_s:g} s"
         yield "Failover", f"auto; {fence}" if settings.failover == FAILOVER_MODE_AUTO else "manual"
-        yield "Together with", ", ".join(name for name in volume.standby.group if name != volume.name)
+        yield (
+            "Together with",
+            ", ".join(describe_volume_name(name) for name in volume.standby.group if name != volume.name),
+        )
     if switch.order and switch.phase != SWITCH_PHASE_COMPLETED:
         names = (SwitchKind.Name(switch.kind), SwitchPhase.Name(switch.phase))
         kind, phase = (name.rpartition("_")[2].lower() for name in names)
@@ -98,7 +105,7 @@ def describe_copy(volume: PersistentVolume, copy: PersistentVolume) -> tuple[str
     if copy.id == volume.restore.displaced_id:
         text += "\nwas in use until the last restore or undo"
     if copy.snapshot_number:
-        text += f"\nwas replaced by a rollback with data, and is undo snapshot {copy.snapshot_number}"
+        text += f"\nwas replaced by a rollback with data, and is snapshot {copy.snapshot_number}"
     if copy.expires_at_ms:
         text += f"\nexpires {format_expiry(copy)}"
     return "Copy", text

@@ -1,8 +1,8 @@
 """Render borderless text tables.
 
-A table is fitted to the terminal width without truncating any cell. Empty columns are dropped, long text is wrapped,
-and the terminal wraps whatever is still too wide. Cell contents are untrusted, so control characters and line breaks
-are escaped. `rich` is imported only if a cell must be wrapped or contains non-ASCII characters, because its
+A table is fitted to the terminal width without truncating any cell. Empty and secondary columns are dropped, long text
+is wrapped, and the terminal wraps whatever is still too wide. Cell contents are untrusted, so control characters and
+line breaks are escaped. `rich` is imported only if a cell must be wrapped or contains non-ASCII characters, because its
 import takes 50 ms, and its own tables take 0.5 ms for each row.
 """
 
@@ -20,7 +20,7 @@ from cloudless.core.text.control_characters import escape_controls
 if TYPE_CHECKING:
     from rich.console import Console
 
-_WRAPPABLE_HEADINGS = frozenset({"MESSAGE", "PORTS", "PEER URL", "DIGEST", "NOTE"})
+_WRAPPABLE_HEADINGS = frozenset({"MESSAGE", "PORTS", "PEER URL", "DIGEST", "NOTE", "RETENTION"})
 """Columns with long text, which are wrapped on a narrow terminal. All other columns keep their full width."""
 _WRAPPED_WIDTH_MIN = 24
 _EMPTY_CELLS = frozenset({"0", "-", ""})
@@ -45,15 +45,20 @@ class _Column:
 
 
 def draw_table(
-    headings: Sequence[str], rows: Sequence[Sequence[str]], width: int | None, styled: Mapping[str, str] | None
+    headings: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    width: int | None,
+    styled: Mapping[str, str] | None,
+    secondary: Sequence[str] = (),
 ) -> Iterator[str]:
     """Yield the lines of a table, fitted to `width` if a width is given.
 
     `styled` maps cell text to its colored version. If `styled` is None, neither the cells nor the headings are styled.
+    The columns with the `secondary` headings are dropped as far as necessary, starting with the last.
     """
     columns = [_Column(heading, (row[index] for row in rows)) for index, heading in enumerate(headings)]
     if width is not None:
-        columns = _fit(columns, width)
+        columns = _fit(columns, width, secondary)
     drawn = [_draw_column(column, styled) for column in columns]
     blanks = [" " * column.width for column in columns]
     for row in zip(*drawn, strict=True):
@@ -70,13 +75,16 @@ def _draw_column(column: _Column, styled: Mapping[str, str] | None) -> list[list
     return [column.draw(column.heading, heading), *(drawn[cell] for cell in column.cells)]
 
 
-def _fit(columns: list[_Column], width: int) -> list[_Column]:
+def _fit(columns: list[_Column], width: int, secondary: Sequence[str]) -> list[_Column]:
     """Fit a table into the given width by dropping and narrowing columns.
 
     The widest column that can be wrapped is shrunk first.
     """
     if _sum_widths(column.width_min for column in columns) > width:
         columns = [column for column in columns if not _EMPTY_CELLS.issuperset(column.cells)]
+    for heading in reversed(secondary):
+        if _sum_widths(column.width_min for column in columns) > width:
+            columns = [column for column in columns if column.heading != heading]
     for _ in range(_sum_widths(column.width for column in columns) - width):
         shrinkable = [column for column in columns if column.width > column.width_min]
         if not shrinkable:

@@ -42,7 +42,7 @@ def build_revert_question(snapshot: UndoSnapshot) -> str:
     return (
         f"Snapshot {snapshot.number} was taken at {format_backup_time(snapshot.captured_at_ms)}, before "
         f"{snapshot.label}. All later writes are undone, and the current data is kept as a copy.\n"
-        "Revert the data and restart the tasks?"
+        "Revert the data and restart the containers?"
     )
 
 

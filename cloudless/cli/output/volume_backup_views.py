@@ -17,7 +17,7 @@ from cloudless.client.progress import warn
 from cloudless.core.backups.retention import count_kept_hours
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.text.backup_labels import SHORT_ID_LENGTH, format_backup_time
-from cloudless.core.text.folder_names import add_folder_paths, describe_volume_name, find_folder_path
+from cloudless.core.text.folder_names import describe_volume_name, replace_folder_names
 from cloudless.core.text.qualified_names import qualified
 from cloudless.core.text.quantities import format_size
 from cloudless.core.text.schedules import describe_cron
@@ -27,6 +27,7 @@ from cloudless.rpc.v1.volume_restore_pb2 import BackedUpFile
 
 COMMAND_LENGTH_MAX = 60
 READ_ONLY_VERIFICATION = "all data was read, but no node had space for a test restore, so no check ran"
+_READ_STATE = "VERIFIED (read)"
 DATA_LEGEND = {
     "replaced": "the volume got a new data directory after this backup, for example in a restore or a recovery. "
     "You can still restore the backup with --id.",
@@ -64,6 +65,10 @@ def _format_repository_state(response: pb.ListVolumeBackupsResponse, info: pb.Ba
     return "OLD-TARGET" if _has_newer_target(info, response) else info.state
 
 
+def _format_volume(repository: BackupRepository) -> str:
+    return describe_volume_name(qualified(repository.namespace, repository.volume))
+
+
 def _is_verification_limited(snapshot: VolumeSnapshot) -> bool:
     """Default backups are always verified by reading."""
     return snapshot.verified_by_reading and not snapshot.is_default
@@ -80,21 +85,21 @@ def describe_schedules(response: pb.ListVolumeBackupsResponse) -> Iterator[str]:
         condition = "its services have stopped, or have been ready for a minute"
         yield f"The first backup of {name} goes to {volume.target} once {condition}."
     for info in response.repositories:
-        repository = info.repository
-        name = describe_volume_name(qualified(repository.namespace, repository.volume))
         if info.schedule_reason:
-            yield f"{name} is not backed up every hour, because {info.schedule_reason}."
-        if repository.expires_at_ms:
-            time = format_backup_time(repository.expires_at_ms)
-            state = _format_repository_state(response, info)
-            yield f"The {state} backups of {name} in {repository.target} expire at {time}."
+            yield f"{_format_volume(info.repository)} is not backed up every hour, because {info.schedule_reason}."
+    expiries_ms: dict[str, list[int]] = {}
+    for info in response.repositories:
+        if expires_at_ms := info.repository.expires_at_ms:
+            expiries_ms.setdefault(_format_repository_state(response, info), []).append(expires_at_ms)
+    for state, times_ms in expiries_ms.items():
+        yield f"The {state} backups start to expire at {format_backup_time(min(times_ms))}."
 
 
 def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
     restorable = [_format_period(info, period) for info in response.repositories for period in info.restorable_periods]
     withdrawn = [_format_period(info, period) for info in response.repositories for period in info.withdrawn_periods]
     receivers = [
-        f"Node {stream.node_id} receives the log of {qualified(info.repository.namespace, info.repository.volume)}."
+        f"Node {stream.node_id} receives the log of {_format_volume(info.repository)}."
         for info in response.repositories
         for stream in info.repository.wal.streams
         if not stream.end_reason and not info.repository.wal.receive_error
@@ -112,7 +117,7 @@ def describe_periods(response: pb.ListVolumeBackupsResponse) -> list[str]:
 
 
 def _format_period(info: pb.BackupRepositoryInfo, period: pb.RestorablePeriod) -> str:
-    name = describe_volume_name(qualified(info.repository.namespace, info.repository.volume))
+    name = _format_volume(info.repository)
     return f"  {name}  {format_backup_time(period.from_ms)} to {format_backup_time(period.until_ms)}"
 
 
@@ -128,9 +133,7 @@ def format_scope(namespace: str, volume: str) -> str:
 
 def describe_enabled(response: pb.EnableVolumeBackupsResponse) -> list[str]:
     policy = response.policy
-    scope = (
-        f"all current and future volumes in {f'namespace {policy.namespace}' if policy.namespace else 'the cluster'}"
-    )
+    scope = f"all current and future volumes in {f'project {policy.namespace}' if policy.namespace else 'the cluster'}"
     subject = f"volume {qualified(policy.namespace, policy.volume)}" if policy.volume else scope
     lines = [f"Backups are enabled for {subject}."]
     lines += [f"Schedule:  {_format_schedule(policy)}", f"Retention: {_format_retention(policy)}"]
@@ -140,14 +143,14 @@ def describe_enabled(response: pb.EnableVolumeBackupsResponse) -> list[str]:
         lines += [line for volume in response.volumes for line in _describe_covered(volume)]
     if response.uncovered:
         lines.append("Not covered:")
-        lines += [f"  {data.subject} in namespace {data.namespace}: {data.reason}" for data in response.uncovered]
-    return [add_folder_paths(line) for line in lines]
+        lines += [f"  {data.subject} in project {data.namespace}: {data.reason}" for data in response.uncovered]
+    return [replace_folder_names(line) for line in lines]
 
 
 def describe_test_restore(volume: pb.CoveredVolume, verified: VolumeSnapshot | None) -> str:
-    name = qualified(volume.namespace, volume.name)
+    name = describe_volume_name(qualified(volume.namespace, volume.name))
     if verified is None:
-        return f"The dump of {name} has not been tested yet. `cloudless backup status {name}` shows the result."
+        return f"The dump of {name} has not been tested yet. `cloudless backup status` shows the result."
     if verified.verified_by_reading:
         return f"The dump of {name} is stored, but has not been restored: {READ_ONLY_VERIFICATION}."
     return f"The dump of {name} was restored and checked on node {verified.verified_on}."
@@ -191,6 +194,10 @@ def _format_retention(policy: BackupPolicy) -> str:
     return f"{policy.keep_last} newest, {hours} hourly, {periods}" if hours else f"{policy.keep_last} newest, {periods}"
 
 
+def _format_method(policy: BackupPolicy) -> str:
+    return "dump" if policy.dump_command else policy.method or "auto"
+
+
 def _format_command(args: Sequence[str]) -> str:
     return shorten(" ".join(args), COMMAND_LENGTH_MAX, placeholder="…") or "-"
 
@@ -207,9 +214,17 @@ def _is_damaged(repository: BackupRepository) -> bool:
     return bool(repository.damage) and (not is_verified or any(snapshot.damage for snapshot in repository.snapshots))
 
 
-def _format_activity(info: pb.BackupRepositoryInfo) -> str:
+def _format_status(response: pb.ListVolumeBackupsResponse, info: pb.BackupRepositoryInfo) -> str:
     if info.state == "LOST":
         return "storage lost"
+    activity = _format_activity(info)
+    if info.state == "ACTIVE":
+        return activity or ("ok" if info.repository.snapshots else "no backup yet")
+    state = _format_repository_state(response, info)
+    return f"{state}, {activity}" if activity else state
+
+
+def _format_activity(info: pb.BackupRepositoryInfo) -> str:
     repository, operations = info.repository, _get_operations(info).items()
     for noun, operation in operations:
         if operation.phase:
@@ -221,9 +236,10 @@ def _format_activity(info: pb.BackupRepositoryInfo) -> str:
     notes += ["damaged"] if _is_damaged(repository) else []
     notes += ["may lack writes"] if repository.snapshots and repository.snapshots[-1].warning else []
     notes += [f"{noun} queued" for noun, operation in operations if operation.requested > operation.completed]
-    return ", ".join(notes) or (
-        "ok" if repository.snapshots else "no backup yet" if info.state == "ACTIVE" else "no backups"
+    notes += (
+        ["suspended"] if info.state == "ACTIVE" and repository.freeze_timeouts and not info.next_backup_at_ms else []
     )
+    return ", ".join(notes)
 
 
 def _get_current_ms(snapshot: VolumeSnapshot) -> int:
@@ -237,14 +253,25 @@ def _format_newest(info: pb.BackupRepositoryInfo, get_time_ms: Callable[[VolumeS
 
 def _format_next(info: pb.BackupRepositoryInfo) -> str:
     if not info.next_backup_at_ms:
-        return "suspended" if info.state == "ACTIVE" and info.repository.freeze_timeouts else "-"
+        return "-"
     return format_backup_time(info.next_backup_at_ms) if info.next_backup_at_ms > now_ms() else "due"
+
+
+def _format_expiry(info: pb.BackupRepositoryInfo) -> str:
+    return format_backup_time(info.repository.expires_at_ms) if info.repository.expires_at_ms else "-"
 
 
 def _format_state(row: BackupRow) -> str:
     if row.snapshot.warning:
         return f"{row.state} (may lack writes)"
-    return "VERIFIED (no test restore)" if row.state == "VERIFIED" and row.snapshot.verified_by_reading else row.state
+    return _READ_STATE if row.state == "VERIFIED" and row.snapshot.verified_by_reading else row.state
+
+
+def describe_legend(rows: Sequence[BackupRow]) -> Iterator[str]:
+    if _READ_STATE in map(_format_state, rows):
+        yield f"{_READ_STATE}: all data was read, but there was no test restore."
+    for value in sorted({row.data for row in rows} & DATA_LEGEND.keys()):
+        yield f"DATA {value}: {DATA_LEGEND[value]}"
 
 
 def _to_document(row: BackupRow) -> dict[str, Any]:
@@ -265,16 +292,15 @@ BACKUPS: Listing[BackupRow] = Listing(
     name=lambda row: row.snapshot.id[:SHORT_ID_LENGTH],
     plain=_to_document,
     columns=[
-        Column("VOLUME", lambda row: qualified(row.repository.namespace, row.repository.volume)),
-        Column("FOLDER", lambda row: find_folder_path(row.repository.volume) or "-", optional=True),
+        Column("VOLUME", lambda row: _format_volume(row.repository)),
         Column("ID", lambda row: row.snapshot.id[:SHORT_ID_LENGTH]),
         Column("TIME", lambda row: format_backup_time(row.snapshot.captured_at_ms)),
-        Column("SIZE", lambda row: format_size(row.snapshot.size_bytes)),
+        Column("SIZE", lambda row: format_size(row.snapshot.size_bytes), secondary=True),
         Column("STATE", _format_state),
         Column("METHOD", lambda row: row.snapshot.method, wide=True),
         Column("FROZEN", lambda row: f"{row.snapshot.freeze_s:.2f}s" if row.snapshot.freeze_s else "-", wide=True),
-        Column("TARGET", lambda row: row.repository.target),
-        Column("DATA", lambda row: row.data),
+        Column("TARGET", lambda row: row.repository.target, secondary=True),
+        Column("DATA", lambda row: row.data, optional=True, default="current"),
         Column("FILES", lambda row: str(row.snapshot.file_count), wide=True),
         Column("ADDED", lambda row: format_size(row.snapshot.added_bytes), wide=True),
         Column("VERIFIED-ON", lambda row: row.snapshot.verified_on or "-", wide=True),
@@ -289,18 +315,19 @@ def build_repository_listing(response: pb.ListVolumeBackupsResponse) -> Listing[
         name=lambda info: info.repository.id,
         plain=to_plain,
         columns=[
-            Column("VOLUME", lambda info: qualified(info.repository.namespace, info.repository.volume)),
-            Column("FOLDER", lambda info: find_folder_path(info.repository.volume) or "-", optional=True),
+            Column("VOLUME", lambda info: _format_volume(info.repository)),
             Column("TARGET", lambda info: info.repository.target),
-            Column("STATE", partial(_format_repository_state, response)),
-            Column("BACKUPS", lambda info: str(len(info.repository.snapshots))),
+            Column("BACKUPS", lambda info: str(len(info.repository.snapshots)), wide=True),
             Column(
                 "LAST", lambda info: _format_newest(info, _get_current_ms, "VERIFIED", "UNVERIFIED", "CHECK_FAILED")
             ),
-            Column("VERIFIED", lambda info: _format_newest(info, attrgetter("verified_at_ms"), "VERIFIED")),
-            Column("SCHEDULE", _format_volume_schedule, optional=True),
-            Column("NEXT", _format_next),
-            Column("STATUS", _format_activity),
+            Column("SCHEDULE", _format_volume_schedule, optional=True, secondary=True),
+            Column(
+                "VERIFIED", lambda info: _format_newest(info, attrgetter("verified_at_ms"), "VERIFIED"), secondary=True
+            ),
+            Column("NEXT", _format_next, wide=True),
+            Column("EXPIRES", _format_expiry, wide=True, optional=True),
+            Column("STATUS", partial(_format_status, response)),
             Column("PATH", lambda info: info.path, wide=True),
         ],
     )
@@ -311,12 +338,11 @@ POLICIES: Listing[BackupPolicy] = Listing(
     name=lambda policy: format_scope(policy.namespace, policy.volume),
     plain=to_plain,
     columns=[
-        Column("POLICY", lambda policy: format_scope(policy.namespace, policy.volume)),
-        Column("FOLDER", lambda policy: find_folder_path(policy.volume) or "-", optional=True),
+        Column("POLICY", lambda policy: describe_volume_name(format_scope(policy.namespace, policy.volume))),
         Column("ENABLED", lambda policy: "by default" if policy.is_default else "yes" if policy.enabled else "no"),
-        Column("SCHEDULE", _format_schedule),
+        Column("SCHEDULE", _format_schedule, wide=True),
+        Column("METHOD", _format_method, optional=True, default="auto"),
         Column("RETENTION", _format_retention),
-        Column("METHOD", lambda policy: "dump" if policy.dump_command else policy.method or "auto"),
         Column("VERIFY-EVERY", _format_verify_interval, wide=True),
         Column("FREEZE-TIMEOUT", lambda policy: format_duration(policy.freeze_timeout_s), wide=True),
         Column("DUMP", lambda policy: _format_command(policy.dump_command), wide=True),

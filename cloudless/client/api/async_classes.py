@@ -552,7 +552,7 @@ class AsyncNodes:
         """Move all tasks off a node, and wait until the node is empty.
 
         A task whose persistent volume is stored on the node cannot move. It is stopped until you uncordon the node.
-        Protected volumes are the exception: they move to another node together with their tasks.
+        Volumes with a standby are the exception: they move to another node together with their tasks.
 
         Args:
             force: Drain the node even if a task would restart without the data in its image's `VOLUME` directories.
@@ -841,7 +841,7 @@ class AsyncVolumes:
     ) -> Volume:
         """Keep a standby of a volume on another node, and wait until the standby is ready.
 
-        The volumes that must be on the same node are protected too, and their tasks restart once. A setting that you
+        The volumes that must be on the same node get a standby too, and their tasks restart once. A setting that you
         omit keeps its value. With a `timeout` of 0, the method does not wait.
 
         Args:
@@ -871,11 +871,11 @@ class AsyncVolumes:
         )
 
     async def unprotect(self, name: str, *, namespace: str | None = None) -> None:
-        """Delete the standby and the snapshots of a volume, and of the volumes that are protected together with it.
+        """Delete the standby and the snapshots of a volume, and of the volumes that are replicated together with it.
 
         Raises:
             NotFound: The volume does not exist.
-            Conflict: A manifest declares the protection, or a move, failover or revert is in progress.
+            Conflict: A manifest declares the standby, or a move, failover or revert is in progress.
         """
         await run_in_thread(lambda: self._blocking.unprotect(name, namespace=namespace))
 
@@ -909,7 +909,7 @@ class AsyncVolumes:
     async def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
 
-        The task of a protected volume is stopped only for the transfer of the last changes.
+        The task of a volume with a standby is stopped only for the transfer of the last changes.
         With a `timeout` of 0, the method does not wait.
 
         Raises:

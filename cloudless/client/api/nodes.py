@@ -76,7 +76,7 @@ class Nodes(SessionBound):
         """Move all tasks off a node, and wait until the node is empty.
 
         A task whose persistent volume is stored on the node cannot move. It is stopped until you uncordon the node.
-        Protected volumes are the exception: they move to another node together with their tasks.
+        Volumes with a standby are the exception: they move to another node together with their tasks.
 
         Args:
             force: Drain the node even if a task would restart without the data in its image's `VOLUME` directories.

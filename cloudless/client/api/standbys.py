@@ -12,7 +12,7 @@ from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standby:
-    """The copy of a protected volume on another node.
+    """The copy of a volume on another node.
 
     Attributes:
         state: `PREPARING`, `READY`, `LAGGING`, `BROKEN`, `PRIMARY_DOWN` or `FAILING_OVER`.

@@ -34,7 +34,7 @@ class Volume:
         node_id: The node that stores the data, or `None` if the volume is released or on a network drive.
         task_ids: The tasks that use the volume.
         created_at: The time at which the volume was created, if it is known.
-        standby: The copy on another node, or `None` if the volume is not protected or has no data.
+        standby: The copy on another node, or `None` if the volume has no standby or no data.
         unacknowledged_failovers: The number of failovers that are still in the problem list.
         path: The relative bind mount that the volume stores, such as `./db`, or `None`.
     """
@@ -101,7 +101,7 @@ class Volumes(SessionBound):
     ) -> Volume:
         """Keep a standby of a volume on another node, and wait until the standby is ready.
 
-        The volumes that must be on the same node are protected too, and their tasks restart once. A setting that you
+        The volumes that must be on the same node get a standby too, and their tasks restart once. A setting that you
         omit keeps its value. With a `timeout` of 0, the method does not wait.
 
         Args:
@@ -132,11 +132,11 @@ class Volumes(SessionBound):
             return to_volume(_get_volume(client, namespace, name))
 
     def unprotect(self, name: str, *, namespace: str | None = None) -> None:
-        """Delete the standby and the snapshots of a volume, and of the volumes that are protected together with it.
+        """Delete the standby and the snapshots of a volume, and of the volumes that are replicated together with it.
 
         Raises:
             NotFound: The volume does not exist.
-            Conflict: A manifest declares the protection, or a move, failover or revert is in progress.
+            Conflict: A manifest declares the standby, or a move, failover or revert is in progress.
         """
         with self._session.operation() as client:
             volume_protection.unprotect_volume(client, *self._session.resolve_volume(client, name, namespace))
@@ -177,7 +177,7 @@ class Volumes(SessionBound):
     def move(self, name: str, node_id: str, *, namespace: str | None = None, timeout: float = 3600.0) -> Volume:
         """Move a volume to another node, and wait until the data is there. Its task is stopped during the move.
 
-        The task of a protected volume is stopped only for the transfer of the last changes.
+        The task of a volume with a standby is stopped only for the transfer of the last changes.
         With a `timeout` of 0, the method does not wait.
 
         Raises:

@@ -25,7 +25,7 @@ def list_deletion_risks(view: View, namespace: str, now_ms: int) -> Iterator[str
 def _describe_risk(target: BackupTargetRecord) -> str:
     risk = f"destroy the backups in target {target.name}"
     if not is_s3(target.url):
-        return f"a compromised server could {risk}, unless the storage keeps its own snapshots; {_GUIDE}"
+        return f"a compromised server could {risk}, unless the storage keeps earlier versions; {_GUIDE}"
     if target.version_access == VersionAccess.UNVERSIONED:
         return f"a compromised server could {risk}, because the bucket keeps no versions; {_GUIDE}"
     if target.version_access == VersionAccess.DELETE:

@@ -46,7 +46,7 @@ def plan_exclusion(view: View, namespace: str, path: str, *, is_excluded: bool) 
     known = {*settings.excluded_host_paths, *(entry.path for entry in _list_data_paths(view, namespace, ""))}
     if path not in known:
         raise NotFound(
-            f"no workload in namespace {namespace} writes data to host path {path}",
+            f"no service in project {namespace} writes data to host path {path}",
             hint="use the path that `cloudless backup run` prints, and select its project with `-n NAME`",
         )
     others = set(settings.excluded_host_paths) - {path}

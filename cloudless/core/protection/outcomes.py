@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 
 YES, PARTLY, UNKNOWN, NO = "yes", "partly", "unknown", "no"
 CRASH, HOST, ALL_HOSTS = "crash", "host", "all-hosts"
@@ -31,6 +31,6 @@ class FailureOutcome:
 def build_outcome(kind: str, title: str, findings: Iterable[Finding]) -> FailureOutcome:
     """The worst finding determines the result and is listed first. There must be at least one finding."""
     ordered = sorted(dict.fromkeys(findings), key=lambda finding: _WORST_FIRST.index(finding[0]))
-    details = tuple(add_folder_paths(text) for _, text in ordered)
+    details = tuple(replace_folder_names(text) for _, text in ordered)
     reason_count = sum(result != YES for result, _ in ordered)
     return FailureOutcome(kind=kind, title=title, survives=ordered[0][0], details=details, reason_count=reason_count)

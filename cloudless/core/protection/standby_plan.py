@@ -116,5 +116,5 @@ def _find_skip_reason(view: View, group: VolumeGroup, excluded: Collection[str])
             return f"service {workload} declares manual failover"
     for record in list_volume_users(view, namespace, group.names):
         if record.spec.mode is WorkloadMode.PER_NODE:
-            return f"service {record.name} runs one task per node"
+            return f"service {record.name} runs one container per node"
     return ""

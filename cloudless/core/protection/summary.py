@@ -36,7 +36,7 @@ from cloudless.core.protection.standby_plan import KEEP, check_cluster_size, pla
 from cloudless.core.protection.total_loss import assess_total_loss, assess_upload
 from cloudless.core.secrets import find_secret
 from cloudless.core.state.cluster_view import View
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 from cloudless.core.volumes.inherited_protection import list_project_workloads
 
 
@@ -72,7 +72,7 @@ def summarize_protection(
     )
     return ProtectionSummary(
         failures=(crash, *hosts, assess_total_loss(view, namespace, now_ms)),
-        unprotected=tuple(map(add_folder_paths, gaps)),
+        unprotected=tuple(map(replace_folder_names, gaps)),
         pending_streams=tuple(list_pending_streams(view, namespace, now_ms)),
         upload=assess_upload(view, namespace),
         unready_workloads=tuple(list_unready(view, namespace)),

@@ -59,7 +59,7 @@ def find_restart_obstacle(view: View, group: VolumeGroup) -> str:
         reason = f"the container runtime of node {node.id} has failed"
     else:
         reason = describe_full_disk(node)
-    return reason and f"{reason}, so the volume's tasks would not start again"
+    return reason and f"{reason}, so the volume's containers would not start again"
 
 
 def _inherit(record: VolumeRecord, protection: VolumeProtection) -> VolumeRecord:

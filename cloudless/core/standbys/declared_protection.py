@@ -35,7 +35,7 @@ def require_consistent_with_manifests(view: View, group: VolumeGroup, settings: 
     if apply_declarations(view, group.namespace, group.names, settings) != settings:
         workloads = dict(list_declarations(view, group.namespace, group.names))
         raise Conflict(
-            f"the protection of {group.describe()} cannot be {'changed' if settings else 'removed'}, because workload "
+            f"the standby of {group.describe()} cannot be {'changed' if settings else 'removed'}, because service "
             f"{', '.join(workloads)} declares it",
             hint=f"first {'change' if settings else 'remove'} `protect` in the manifest or Compose file, and deploy it",
         )
@@ -51,7 +51,7 @@ def require_declared_pools(view: View, namespace: str, workload: str, spec: Work
 def require_pool(view: View, record: VolumeRecord) -> None:
     if reason := check_pool(view, record.node_id, record.agent_id):
         raise Conflict(
-            f"volume {record.name} cannot be protected, because {reason}",
+            f"volume {record.name} cannot get a standby, because {reason}",
             hint="move the volume to a node that supports Btrfs, or use backups instead: "
             f"`cloudless backup enable {qualified(record.namespace, record.name)}`",
         )

@@ -38,7 +38,7 @@ def needs_replay(switch: VolumeSwitch) -> bool:
 def stop_writers(view: View, group: VolumeGroup) -> Change:
     """Start the phase STOPPING of a failover, with a new directory for each volume that has a log to replay."""
     records = [_build_stopping_record(record) for record in group.records]
-    change = write_group(group, records, f"the failover of {group.describe()} stops its tasks")
+    change = write_group(group, records, f"the failover of {group.describe()} stops its containers")
     trial_clones = {switch.id: switch.node_id for switch in list_pending_replays(group)}
     return schedule_deletion(view, trial_clones, change)
 

@@ -72,13 +72,15 @@ def plan_final_phase(view: View, group: VolumeGroup, snapshot_id: str) -> Change
     records = [
         replace(record, move=replace(get_move(record), final_snapshot_id=snapshot_id)) for record in group.records
     ]
-    return write_group(group, records, f"stop the tasks of {group.describe()} to finish the move to node {node_id}")
+    return write_group(
+        group, records, f"stop the containers of {group.describe()} to finish the move to node {node_id}"
+    )
 
 
 def check_runtime(view: View, group: VolumeGroup) -> str:
     """Return why a container of the group cannot be stopped if it is still running, or ""."""
     if any(find_runtime_failure(view, task) for task in list_group_tasks(view, group)):
-        return f"the tasks cannot be stopped, because the container runtime of node {group.node_id} has failed"
+        return f"the containers cannot be stopped, because the container runtime of node {group.node_id} has failed"
     return ""
 
 

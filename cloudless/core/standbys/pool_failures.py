@@ -24,7 +24,7 @@ def find_pool_wait(view: View, group: VolumeGroup, outage: NodeOutage, now_ms: i
     if failure is None:
         return FenceWait(WaitState.DECLINED, f"node {group.node_id} is reachable")
     if not failure.unwritable_ms and any(map(is_serving, list_group_tasks(view, group))):
-        return FenceWait(WaitState.DECLINED, "a task that uses the volume still works")
+        return FenceWait(WaitState.DECLINED, "a container that uses the volume still works")
     if cause := _find_shared_cause(view, group, now_ms):
         return FenceWait(WaitState.DECLINED, cause)
     grace_s = UNWRITABLE_GRACE_S if failure.unwritable_ms else UNAVAILABLE_GRACE_S

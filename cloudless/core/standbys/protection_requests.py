@@ -88,7 +88,7 @@ def plan_protection_removal(view: View, namespace: str, name: str) -> Change | N
     for record in group.records:
         require_allowed(record, VolumeRequest.UNPROTECT)
     records = (replace(_clear_failed_conversion(record), protection=None) for record in group.records)
-    change = write_group(group, records, f"remove the protection of {group.describe()}")
+    change = write_group(group, records, f"remove the standby of {group.describe()}")
     return _with_exclusion(view, group, change, is_excluded=True)
 
 
@@ -149,13 +149,13 @@ def _build_settings(existing: VolumeProtection, overrides: Mapping[str, Any]) ->
 
 
 def _require_protectable(view: View, group: VolumeGroup, name: str) -> None:
-    rejection = f"volume {name} cannot be protected"
+    rejection = f"volume {name} cannot get a standby"
     for record in group.records:
         require_allowed(record, VolumeRequest.PROTECT)
     if any(user.spec.mode is WorkloadMode.PER_NODE for user in list_volume_users(view, group.namespace, group.names)):
         raise Conflict(f"{rejection}, because its global service has a separate volume on each node")
     if not group.node_id:
-        raise Conflict(f"{rejection}, because it has no data", hint="start a task that mounts the volume first")
+        raise Conflict(f"{rejection}, because it has no data", hint="start a container that mounts the volume first")
     if reason := check_disk(view, group.node_id, group.agent_id):
         raise Conflict(f"{rejection}, because {reason}")
     require_pool(view, group.records[group.names.index(name)])

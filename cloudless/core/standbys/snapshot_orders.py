@@ -162,7 +162,7 @@ def write_point(view: View, namespace: str, point: RestorePoint) -> Change:
     return Change(
         puts=(PutRecord(key, replace(project, releases=(*earlier, replace(newest, restore_point=point)))),),
         preconditions=(record_unchanged(view, key),),
-        reason=f"the restore point of release {newest.number} in namespace {namespace} is {point.state.value.lower()}",
+        reason=f"the restore point of release {newest.number} in project {namespace} is {point.state.value.lower()}",
     )
 
 
@@ -228,7 +228,7 @@ def _build_event(
         at_ms=now_ms,
         kind="VolumeSnapshotFailed",
         subject=f"volume/{record.namespace}/{record.name}",
-        message=f"{order.label} {effect} without an undo snapshot of volume {record.name}: {error}",
+        message=f"{order.label} {effect} without a snapshot of volume {record.name}: {error}",
         severity=Severity.WARNING,
     )
     return PutRecord(keys.event(event.id), event)

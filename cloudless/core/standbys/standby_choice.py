@@ -39,7 +39,7 @@ def choose_standby(view: View, group: VolumeGroup, avoid: Collection[str] = (), 
     details = "; ".join(reasons[:REASONS_MAX]) or "the cluster has no other node"
     raise Conflict(
         f"no node can store the standby of {group.describe()}: {details}",
-        hint="add a node that supports Btrfs and can run the workload, or use backups (`cloudless backup --help`)",
+        hint="add a node that supports Btrfs and can run the service, or use backups (`cloudless backup --help`)",
     )
 
 
@@ -108,7 +108,7 @@ def _check_filters(capacity: FreeCapacity, node_id: str, requests: Sequence[Plac
         for obstacle in find_obstacles(request, node, capacity.affinity_rules_for(request)):
             # The workload that an affinity rule refers to may move together with the group.
             if obstacle.code != "workload-affinity" and not obstacle.lacking:
-                return f"node {node_id} {obstacle.singular} (workload {request.workload})"
+                return f"node {node_id} {obstacle.singular} (service {request.workload})"
     return ""
 
 
@@ -117,4 +117,4 @@ def _check_room(capacity: FreeCapacity, node_id: str, requests: Sequence[Placeme
     if len(node.info.volumes) + len(group.volumes) > NODE_VOLUMES_MAX:
         return f"node {node_id} has reached the limit of {NODE_VOLUMES_MAX} persistent volumes"
     lacking = sum((request.requests for request in requests), Resources()).lacking(node.free)
-    return f"node {node_id} lacks {' and '.join(lacking)} for the volume's tasks" if lacking else ""
+    return f"node {node_id} lacks {' and '.join(lacking)} for the volume's containers" if lacking else ""

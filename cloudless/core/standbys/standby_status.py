@@ -71,7 +71,7 @@ def list_standby_statuses(view: View, now_ms: int) -> list[StandbyStatus]:
 
 def _build_status(view: View, group: VolumeGroup, now_ms: int) -> StandbyStatus:
     settings, complete = group.protection, find_complete_standby(view, group)
-    assert settings is not None, "cannot describe the standby: the group is not protected"
+    assert settings is not None, "cannot describe the standby: the group has none"
     standbys = [standby for record in group.records if (standby := find_standby(view, record))]
     lag_s = _compute_lag_s(view, group, complete, now_ms) if complete else None
     state, message = (

@@ -89,7 +89,7 @@ def _check_request(view: View, group: VolumeGroup, facts: SwitchFacts) -> str:
     switch = get_switch(group.records[0])
     if group.protection is None and switch.phase is SwitchPhase.PREPARING:
         is_for_backups = switch.kind is SwitchKind.CONVERT and any(needs_pool(view, record) for record in group.records)
-        return "" if is_for_backups else "the volume is no longer protected"
+        return "" if is_for_backups else "the volume no longer has a standby"
     if switch.kind is not SwitchKind.FAILOVER:
         return ""
     if not check_primary(view, group):
@@ -108,7 +108,7 @@ def _plan_conversion(view: View, group: VolumeGroup, facts: SwitchFacts) -> Swit
     if not facts.prepared:
         return SwitchStep(needs_agent=True)
     if runs := [task.id for task in tasks if task.desired.run]:  # An interrupted run is not repeated.
-        return SwitchStep(_set_message(group, f"waiting for task {runs[0]} to finish"))
+        return SwitchStep(_set_message(group, f"waiting for container {runs[0]} to finish"))
     wait = find_volume_download_wait(view, group.records, group.node_id)
     if has_download_failed(wait):
         return SwitchStep(abort_switch(view, group, str(wait)))

@@ -129,4 +129,4 @@ def warn_about_move(record: VolumeRecord, now_ms: int) -> str:
     if not recent:
         return ""
     name = qualified(record.namespace, record.name)
-    return f"moving volume {name} discards its undo snapshot from before {recent[-1].label}"
+    return f"moving volume {name} discards its snapshot from before {recent[-1].label}"

@@ -62,7 +62,7 @@ FEATURE_DESCRIPTIONS: Mapping[str, str] = {
     GPUS: "assign GPUs to tasks",
     CONTAINER_GPUS: "assign GPUs to containers",
     MOVE_VOLUMES: "move persistent volumes",
-    PROTECT_VOLUMES: "store protected volumes",
+    PROTECT_VOLUMES: "store volumes with standbys",
     RETAIN_VOLUMES: "retain deleted volumes",
     BLOCK_EGRESS: "block the internet access of containers",
     START: "start tasks",

@@ -76,7 +76,7 @@ RESTARTED = "restarted by a user"
 INTERRUPTED = "interrupted by a shutdown of the host"
 PLANNED_REBOOT = "interrupted by a planned reboot of the host"
 """This reason is stored in the journal and compared after the boot, so it must not be reworded."""
-FENCE_EXPIRED = "stopped by the fence of a protected volume, because the node lost contact with the coordinators"
+FENCE_EXPIRED = "stopped by the fence of its volume, because the node lost contact with the coordinators"
 RESULT_UNKNOWN = "the task's journal entry was lost, so it is unknown whether it finished or the watchdog stopped it"
 
 _S = TaskState

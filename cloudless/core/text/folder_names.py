@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import re
+import shlex
 from collections.abc import Iterator
 from itertools import chain, combinations, islice, product
 from posixpath import normpath
@@ -19,6 +20,7 @@ SPELLINGS_MAX = 5_000
 """The number of spellings to test for one name. A search that fails then takes 5 to 30 ms."""
 _NAME = re.compile(r"(dir|file)-(?:([a-z0-9-]+)-)?([0-9a-f]{6})")
 _COMMAND_OR_NAME = re.compile(rf"`[^`]*`|cloudless .*|(?<![^\s(])(?:[a-z0-9-]+/)?{_NAME.pattern}(?=[,;:.)]?(?:\s|$))")
+_VOLUME_ARGUMENT = re.compile(rf"(cloudless (?:volume|backup) [a-z]+ )([a-z0-9-]+/{_NAME.pattern})(?=[\s`]|$)")
 _PATH_ARGUMENT = re.compile(r"(?:([a-z0-9][a-z0-9.-]*)/)??((?:\.\.?|~)(?:/.*)?)", re.DOTALL)
 _STARTS = ("", "../", ".", "~/", "~/.", "../../", "_")
 _SEPARATORS = ("/", "-", "_", ".", "/.", " ")
@@ -62,19 +64,30 @@ def find_folder_path(name: str) -> str:
 
 
 def describe_volume_name(name: str) -> str:
-    """Return a volume's name for a message, such as `dir-db-ac4780 (./db)`. The name may have a namespace prefix."""
-    path = find_folder_path(name.rpartition("/")[2])
-    return f"{name} ({path})" if path else name
+    """Return a volume's name as the user writes it: `./db` for `dir-db-ac4780`, or `wiki/./db` with a namespace."""
+    namespace, separator, volume = name.rpartition("/")
+    return namespace + separator + (find_folder_path(volume) or volume)
 
 
-def add_folder_paths(message: str) -> str:
-    """Add the path to the first mention of each folder or folder volume. Commands in the message are left unchanged."""
-    for mention in dict.fromkeys(match[0] for match in _COMMAND_OR_NAME.finditer(message) if match[1]):
-        path = find_folder_path(mention.rpartition("/")[2])
-        if path and not re.search(rf"(?<![^\s(/]){re.escape(path)}(?![\w/-])", message):
-            end = next(match.end() for match in _COMMAND_OR_NAME.finditer(message) if match[0] == mention)
-            message = f"{message[:end]} ({path}){message[end:]}"
-    return message
+def replace_folder_names(message: str) -> str:
+    """Replace the generated names in a message with their paths. The commands in the message keep working.
+
+    A name stays if the message also has its path, because the message then relates the two.
+    """
+    described = _COMMAND_OR_NAME.sub(_replace_mention, message)
+    return _VOLUME_ARGUMENT.sub(_replace_argument, described)
+
+
+def _replace_mention(match: re.Match[str]) -> str:
+    is_command = not match[1]
+    path = "" if is_command else find_folder_path(match[0].rpartition("/")[2])
+    if not path or re.search(rf"(?<![^\s(]){re.escape(path)}(?![\w/-])", match.string):
+        return match[0]
+    return describe_volume_name(match[0])
+
+
+def _replace_argument(match: re.Match[str]) -> str:
+    return match[1] + shlex.quote(describe_volume_name(match[2]))
 
 
 def _list_spellings(words: str) -> Iterator[str]:

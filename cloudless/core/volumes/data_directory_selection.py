@@ -54,7 +54,7 @@ def describe_data(data: VolumeData, now_ms: int) -> str:
         deleted_ago = f" {format_age(data.deleted_at_ms, now_ms)} ago" if data.deleted_at_ms else ""
         return f"deleted{deleted_ago} on {data.node_id}, {format_age(data.created_at_ms, now_ms)} old"
     kind = "a copy" if data.state == COPY else "the volume itself"
-    used = f", used by task {', '.join(data.task_ids)}" if data.task_ids else ""
+    used = f", used by container {', '.join(data.task_ids)}" if data.task_ids else ""
     return f"{kind} on {data.node_id}, {format_age(data.created_at_ms, now_ms)} old{used}"
 
 

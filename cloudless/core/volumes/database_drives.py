@@ -53,8 +53,8 @@ def describe_other_server(view: View, record: WorkloadRecord, spec: TaskSpec, sl
         for server, drive in sorted(own.keys() & drives.keys()):
             if (namespace, workload) != ref and not (own[server, drive] and drives[server, drive]):
                 return (
-                    f"workload {qualified(namespace, workload)} uses the network drive {drive}, and a second "
-                    "database server would corrupt its data; stop that workload, or use another directory"
+                    f"service {qualified(namespace, workload)} uses the network drive {drive}, and a second "
+                    "database server would corrupt its data; stop that service, or use another directory"
                 )
     return ""
 

@@ -60,8 +60,8 @@ def _describe(before: VolumeRecord, after: VolumeRecord) -> tuple[str, str, Seve
         return _describe_switch(before, after.switch)
     if after.replaced_id == before.id:
         message = (
-            f"the task cannot use the data on node {before.node_id} and starts on node {after.node_id} with an empty "
-            "volume; the previous data is kept, and you can restore it with `cloudless volume adopt`"
+            f"the container cannot use the data on node {before.node_id} and starts on node {after.node_id} with an "
+            "empty volume; the previous data is kept, and you can restore it with `cloudless volume adopt`"
         )
         return "VolumeReplaced", message, Severity.WARNING
     return None

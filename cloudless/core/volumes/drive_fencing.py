@@ -96,21 +96,21 @@ def _find_wait(view: View, writer: Writer, silent_s: Mapping[str, float]) -> Wai
     desired, volume = writer.task.desired, writer.volume
     node = view.nodes.get(desired.node_id)
     if node is not None and node.reachable:
-        return Wait(f"volume {volume} is in use until task {desired.id} on node {desired.node_id} exits")
+        return Wait(f"volume {volume} is in use until container {desired.id} on node {desired.node_id} exits")
     spec, silence_s = desired.spec, silent_s.get(desired.node_id)
     if spec.stop_after_s and silence_s is not None:
         remaining_s = (spec.stop_after_s + spec.stop_grace_s) * (1 + DRIFT) + MARGIN_S - silence_s
         if remaining_s <= 0:
             return None
         return Wait(
-            f"node {desired.node_id} is unreachable; waiting {remaining_s:.0f} s to ensure that task {desired.id} "
+            f"node {desired.node_id} is unreachable; waiting {remaining_s:.0f} s to ensure that container {desired.id} "
             f"has stopped using volume {volume}",
             remaining_s,
         )
     return Wait(
-        f"waiting for node {desired.node_id}, because task {desired.id} may still be writing to volume {volume}. If "
-        f"the node is permanently offline, run `cloudless volume release {qualified(desired.namespace, volume)}` so "
-        "that a new task can start",
+        f"waiting for node {desired.node_id}, because container {desired.id} may still be writing to volume {volume}. "
+        f"If the node is permanently offline, run `cloudless volume release {qualified(desired.namespace, volume)}` "
+        "so that a new container can start",
         needs_release=node is None,
     )
 

@@ -56,7 +56,7 @@ def require_new(view: View, directory: HeldVolume) -> None:
     if stored is not None:
         require_allowed(stored.record, VolumeRequest.IMPORT)
     replace_hint = (
-        "to replace its data, scale the workloads that use the volume to 0 so that they do not recreate it, run "
+        "to replace its data, scale the services that use the volume to 0 so that they do not recreate it, run "
         f"`cloudless volume delete {full_name}`, and repeat the import"
     )
     if (stored is not None and stored.record.node_id) or keys.volume(
@@ -67,7 +67,7 @@ def require_new(view: View, directory: HeldVolume) -> None:
         if copy.held.id != directory.id and (stored is None or copy.held.created_at_ms > stored.record.released_at_ms):
             hint = (
                 f"to reuse the copy, run `cloudless volume adopt {full_name}`; to keep it as a copy, scale the "
-                f"workloads that use the volume to 0, run `cloudless volume release {full_name}`, and repeat the import"
+                f"services that use the volume to 0, run `cloudless volume release {full_name}`, and repeat the import"
             )
             raise AlreadyExists(f"node {copy.node_id} has a leftover copy of volume {full_name}", hint=hint)
     if stale_nodes := list_stale_nodes(view):
@@ -106,7 +106,7 @@ def list_candidates(view: View, directory: HeldVolume, node_id: str) -> list[str
                 raise Conflict(f"node {target_id} {problem}", hint=hint)
             raise Conflict(
                 f"cannot import the volume: node {target_id} {problem}. That node was selected because it already "
-                "stores a copy of the volume or other volumes in the namespace",
+                "stores a copy of the volume or other volumes in the project",
                 hint=hint,
             )
         return [target_id]

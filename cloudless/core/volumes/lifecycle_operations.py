@@ -239,6 +239,7 @@ def _require_unused(view: View, name: str, volume_id: str, node_id: str, action:
     users: Sequence[str] = [task.id for task in find_tasks_using(view, volume_id, node_id)]
     if users:
         raise Conflict(
-            f"volume {name} cannot be {action} while it is in use by task {', '.join(users[:3])} on node {node_id}",
-            hint=hint or "scale down or delete the workload first",
+            f"volume {name} cannot be {action} while it is in use by container {', '.join(users[:3])} "
+            f"on node {node_id}",
+            hint=hint or "scale down or delete the service first",
         )

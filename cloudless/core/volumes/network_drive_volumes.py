@@ -64,9 +64,8 @@ def release(view: View, drive: DriveVolume, now_ms: int) -> Change | None:
         node = view.nodes.get(task.desired.node_id)
         if node is not None and node.reachable:
             raise Conflict(
-                f"cannot release volume {drive.name} for use by a new task, because task {task.id} on node {node.id} "
-                "is still using it",
-                hint="scale down or delete the workload first",
+                f"cannot release volume {drive.name}, because container {task.id} on node {node.id} is still using it",
+                hint="scale down or delete the service first",
             )
     if not writers:
         return None

@@ -49,7 +49,7 @@ def find_protection_warnings(view: View, before: WorkloadRecord, spec: WorkloadS
                 continue
             name = qualified(record.namespace, record.name)
             if mount.protect is None:
-                yield f"volume {name} stays protected until you run `cloudless volume unprotect {name}`"
+                yield f"volume {name} keeps its standby until you run `cloudless volume unprotect {name}`"
             elif (record.protection.failover, mount.protect.failover) == (FailoverMode.AUTO, FailoverMode.MANUAL):
                 yield (
                     f"volume {name} keeps its automatic failover until you run "

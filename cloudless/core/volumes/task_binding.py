@@ -205,7 +205,7 @@ def describe_blocking_task(view: View, binding: Binding) -> Wait:
     if task is None:
         return NO_WAIT
     return WaitReason.VOLUME_BUSY.describe(
-        f"task {task.id} of a deleted workload still uses the volume and must exit first"
+        f"container {task.id} of a deleted service still uses the volume and must exit first"
     )
 
 
@@ -293,15 +293,15 @@ def find_stop_reason(view: View, task: Task) -> str:
             stored = find_volume(view, desired.namespace, name)
             if stored is None:
                 if keys.volume(desired.namespace, name) not in view.quarantined:
-                    return f"the task's volume {name} was deleted"
+                    return f"the container's volume {name} was deleted"
             elif (stored.record.id, stored.record.node_id) != (desired.volume_ids[volume.name], desired.node_id):
-                return f"volume {name} was released, so the task's data no longer belongs to the volume"
+                return f"volume {name} was released, so the container's data no longer belongs to the volume"
             elif (move := find_blocking_move(stored.record)) is not None:
-                return f"the task's volume {name} is being moved to node {move.node_id}"
+                return f"the container's volume {name} is being moved to node {move.node_id}"
             elif is_switching(stored.record):
-                return f"the task's volume {name} is being {describe_restore_action(stored.record)}"
+                return f"the container's volume {name} is being {describe_restore_action(stored.record)}"
             elif switch := describe_switch_stop(stored.record):
-                return f"the task's {switch}"
+                return f"the container's {switch}"
             elif stored.record.protection is not None and (newer := describe_newer_copy(view, stored.record)):
                 return newer  # The cluster state was restored from a backup that predates a failover or revert.
     return ""
@@ -332,7 +332,7 @@ def _describe_move(record: VolumeRecord) -> Wait:
 
 def _check_quarantined(view: View, namespace: str, names: Iterable[str]) -> Wait:
     name = next((name for name in names if keys.volume(namespace, name) in view.quarantined), "")
-    message = f"the record of volume {name} cannot be read; no task can start until the record is repaired"
+    message = f"the record of volume {name} cannot be read; no container can start until the record is repaired"
     return WaitReason.RECORD_UNREADABLE.describe(message) if name else NO_WAIT
 
 
@@ -343,8 +343,8 @@ def _check_same_node(namespace: str, places: Sequence[VolumeLocation]) -> Wait:
     first, full_name = places[0], qualified(namespace, other.volume)
     return WaitReason.VOLUME_CONFLICT.describe(
         f"volume {first.volume} is on node {first.node_id} and volume {other.volume} is on node {other.node_id}, but "
-        f"the task needs both; run `cloudless volume move {full_name} --to {first.node_id}` to put them on the same "
-        "node, or `cloudless volume release` to abandon one of them"
+        f"the container needs both; run `cloudless volume move {full_name} --to {first.node_id}` to put them on the "
+        "same node, or `cloudless volume release` to abandon one of them"
     )
 
 

@@ -146,7 +146,7 @@ def record_restore(view: View, restore: Restore) -> Change | None:
         full_name = qualified(restored.namespace, restored.name)
         raise Conflict(
             f"the volume's data was restored on node {restore.node_id} as an unused copy, because {conflict}",
-            hint=f"to use the copy, stop the tasks and run `cloudless volume adopt {full_name} --id {restored.id}`",
+            hint=f"to use the copy, stop the services and run `cloudless volume adopt {full_name} --id {restored.id}`",
         )
     record = replace(
         stored.record if stored is not None else VolumeRecord(namespace=restored.namespace, name=restored.name),
@@ -202,7 +202,7 @@ def _explain_choices(request: UndeleteRequest, source: VolumeStatus) -> str:
         return "choose another name (`--as NAME`)"
     return (
         f"to keep both, run `{undelete} --as NAME`. "
-        "To replace the existing volume, stop its workloads (for Compose, `cloudless compose down`), then run "
+        "To replace the existing volume, remove its services (`cloudless compose down`), then run "
         f"`cloudless volume delete {qualified(request.namespace, request.name)}` and `{undelete}`"
     )
 
@@ -236,9 +236,7 @@ def _explain_missing(view: View, request: UndeleteRequest) -> NotFound:
         full_name = qualified(request.namespace, request.new_name)
         hint = f"a node has a copy of a volume with this name; run `cloudless volume adopt {full_name}` to use the copy"
     selection = " with the specified ID or node" if request.node_id or request.volume_id else ""
-    return NotFound(
-        f"deleted volume {request.name}{selection} was not found in namespace {request.namespace}", hint=hint
-    )
+    return NotFound(f"deleted volume {request.name}{selection} was not found in project {request.namespace}", hint=hint)
 
 
 def _find_name_conflict(view: View, restore: Restore) -> str:
@@ -256,5 +254,5 @@ def _find_name_conflict(view: View, restore: Restore) -> str:
         return f"volume {qualified(namespace, name)} already exists"
     for copy in find_copies(view, namespace, name):
         if users := find_tasks_using(view, copy.held.id, copy.node_id):
-            return f"task {users[0].id} uses a copy of volume {name} on node {copy.node_id}"
+            return f"container {users[0].id} uses a copy of volume {name} on node {copy.node_id}"
     return ""

@@ -125,24 +125,24 @@ def fence_duration_s(fence: VolumeFence) -> float:
 def _find_obstacle(view: View, node: Node, agent_id: str, writers: Iterable[Task]) -> str:
     """Return why no wait can prove that the old tasks have stopped, or "" if a wait can."""
     if node.info is None or node.info.agent_id != agent_id:
-        return f"node {node.id} was removed or replaced, so tasks may still be running on its former host"
+        return f"node {node.id} was removed or replaced, so containers may still be running on its former host"
     for key in sorted(view.quarantined):
         parsed = keys.parse(key)
         if key == keys.node_status(node.id) or (parsed is not None and parsed.kind is keys.Kind.TASK_DESIRED):
-            return f"the record {key} cannot be read, so a task may still be using the volume"
+            return f"the record {key} cannot be read, so a container may still be using the volume"
     if node.reachable:
         return ""
     if node.info.stale:
-        return f"node {node.id} has not reported its tasks since the cluster was restored from a backup"
+        return f"node {node.id} has not reported its containers since the cluster was restored from a backup"
     for task in writers:
         if not is_fence_enforced(task):
             cause = "its agent has not acknowledged the fence" if task.desired.fence else "it has no fence"
-            return f"task {task.id} may still be running on node {node.id}, because {cause}"
+            return f"container {task.id} may still be running on node {node.id}, because {cause}"
     return ""
 
 
 def _describe_exit_wait(task: Task) -> str:
-    message = f"waiting for task {task.id} to exit on node {task.desired.node_id}"
+    message = f"waiting for container {task.id} to exit on node {task.desired.node_id}"
     if task.observed is not None and task.observed.message:
         return f"{message} ({task.observed.message})"
     return message
@@ -160,5 +160,5 @@ def _find_timed_wait(
             f"waiting up to {QUORUM_LOSS_WAIT_S / 60:g} minutes for node {node_id} to return, because the "
             "coordinators have restarted or lost their quorum",
         )
-    message = f"waiting until the tasks on the unreachable node {node_id} have certainly stopped"
+    message = f"waiting until the containers on the unreachable node {node_id} have certainly stopped"
     return build_timed_wait(fence_s, message)

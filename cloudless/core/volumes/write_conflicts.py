@@ -56,8 +56,8 @@ def find_overlaps(volumes: Iterable[Volume], others: Iterable[Volume]) -> Iterat
 def describe_block(holder: Holder, kind: str) -> Reason:
     """Return the status message for a task that cannot start because another database server uses its data."""
     return Reason(
-        f"{NOT_STARTED}volume {holder.claim} contains {kind} data that slot {holder.slot} of workload "
-        f"{holder.workload} uses, and a second server would corrupt it. This task will start when the first server "
+        f"{NOT_STARTED}volume {holder.claim} contains {kind} data that slot {holder.slot} of service "
+        f"{holder.workload} uses, and a second server would corrupt it. This container starts when the first server "
         "exits. Scale down or delete the extra server. If concurrent access is safe, set `shared: true` on the mount",
         ReasonCode.DATABASE_IN_USE.with_subject(holder.claim, holder.slot, holder.workload),
     )

@@ -77,7 +77,7 @@ function assessProtection({ volumes, usesExternalStorage, previewOf }, problems,
     const isRestored = withoutBackup.every((volume) => volume.hasOriginBackup);
     return result("busy", isRestored ? "Restored, next backup pending" : "First backup pending");
   }
-  if (unprotected.length) return result("odd", `${count(unprotected.length, "volume")} not protected`);
+  if (unprotected.length) return result("odd", `${count(unprotected.length, "volume")} not backed up`);
   if (withoutBackup.length) return result("odd", "Standby, but no backup");
   if (unscheduled) return result("odd", "Backups not scheduled");
   if (volumes.some((volume) => volume.isBackupOnOwnNode)) return result("odd", "Backed up on the same server");

@@ -60,7 +60,7 @@ function describeGuarantees({ volumes, settings, standbyNodeId, restartedTaskIds
 }
 
 function describeStandby(standby) {
-  if (!standby) return failed("the volume has no standby, because it was unprotected, released or deleted");
+  if (!standby) return failed("the standby was removed, or the volume was released or deleted");
   if (standby.state === "READY") return succeeded(`the standby on node ${standby.nodeId} is ready`);
   if (standby.state === "PREPARING") return pending(progressNotice(standby.message || "preparing the standby"));
   return pending(warnings([`the standby is not ready: ${standby.message}`]));

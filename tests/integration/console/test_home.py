@@ -36,7 +36,7 @@ def test_the_weakest_volume_determines_whether_data_is_protected(browser, severi
         "No volumes": build_project("a"),
         "Backed up": build_project("b", build_volume()),
         "Backed up, with standby": build_project("c", build_volume(standby="READY")),
-        "1 volume not protected": build_project("d", build_volume(), build_volume(0, scheduled=False)),
+        "1 volume not backed up": build_project("d", build_volume(), build_volume(0, scheduled=False)),
         "First backup pending": build_project("e", build_volume(0)),
         "Backups not scheduled": build_project("f", build_volume(scheduled=False)),
         "Standby, but no backup": build_project("g", build_volume(0, scheduled=False, standby="READY")),

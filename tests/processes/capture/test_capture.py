@@ -77,7 +77,7 @@ async def test_readers_are_not_frozen_and_a_writer_that_cannot_wait_fails_the_ba
     await node.start(volumes=(replace(DATA, read_only=True),))
     async with node.capture.copy(["data"]) as capture:
         assert capture.freeze_s == 0
-    with pytest.raises(BackupError, match="task t2 had to start"):
+    with pytest.raises(BackupError, match="container t2 had to start"):
         await node.run_frozen(lambda: node.start(WRITER, "t2"), 0.05)
 
 
@@ -141,7 +141,7 @@ async def test_a_dump_contains_only_the_standard_output_of_a_successful_command(
         ("echo partial; echo no such table >&2; exit 3", {}, "exited with code 3: no such table$"),
         ("true", {}, "printed nothing"),
         ("echo partial; sleep 3600", {"timeout_s": 0.2}, "exceeded its timeout"),
-        ("echo data", {"workload": "other"}, "no running task"),
+        ("echo data", {"workload": "other"}, "no running container"),
     ):
         with pytest.raises(BackupError, match=message):
             await node.dump(script, **options)

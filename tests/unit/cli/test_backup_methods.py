@@ -59,7 +59,7 @@ def run_backup(coordinator, command):
 def test_a_default_backup_that_was_only_read_is_marked(coordinator):
     snapshot = VERIFIED | {"verified_by_reading": True, "is_default": True}
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=[{"repository": {"id": "r", "snapshots": [snapshot]}}])
-    assert "VERIFIED (no test restore)" in run_backup(coordinator, "list")
+    assert "VERIFIED (read): all data was read, but there was no test restore." in run_backup(coordinator, "list")
 
 
 def test_only_the_list_refers_to_the_status_before_the_first_backup(coordinator):

@@ -37,7 +37,7 @@ def script(coordinator, specs, *rounds):
         crashes = states[request.name][1]
         return rpc.GET_ROLLOUT.response(crashes=crashes, crashing="exit code 1" * (crashes >= 3))
 
-    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o", mismatches=["old password"])
+    answer(coordinator, rpc.RESTORE_VOLUME_BACKUP, volumes=[restoring()], order="o", warnings=["old password"])
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[restoring("COMPLETED", displaced_id="old")])
     answer(coordinator, rpc.GET_VOLUME, copies=[{"id": "old"}])
     answer(coordinator, rpc.LIST_TASKS)

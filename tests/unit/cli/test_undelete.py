@@ -46,7 +46,7 @@ def test_a_destructive_prompt_names_the_cluster_the_namespace_and_the_size(coord
     monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: True)
     answer_details(coordinator)
     cluster, namespace, volume = run(coordinator, *command.split()).stderr.splitlines()[:3]
-    assert (cluster, namespace) == (f"Cluster:   {coordinator.address}", "Namespace: shop")
+    assert (cluster, namespace) == (f"Cluster:   {coordinator.address}", "Project:   shop")
     assert (volume.split()[0], volume.endswith(": 1.5 GB")) == ("db", True)
 
 

@@ -156,7 +156,7 @@ def test_a_time_includes_its_last_unit(text, expected_ms):
 
 
 @pytest.mark.parametrize(("fraction", "expected"), [("", (5_999, 0)), (".053121", (5_053, 878)), (".0", (5_000, 999))])
-def test_a_restore_ends_at_the_given_fraction_and_repeats_its_mismatches(coordinator, run, fraction, expected):
+def test_a_restore_ends_at_the_given_fraction_and_warns_once(coordinator, run, fraction, expected):
     volumes = [
         {"namespace": "default", "name": "data", "state": "FREE", "restore": {"phase": "RESTORE_PHASE_COMPLETED"}}
     ]
@@ -166,7 +166,7 @@ def test_a_restore_ends_at_the_given_fraction_and_repeats_its_mismatches(coordin
     answer(coordinator, rpc.LIST_WORKLOADS)
     result = run(f"backup restore data --at '1970-01-01 01:00:05{fraction}+01' -y --wait")
     (request,) = sent(coordinator, rpc.RESTORE_VOLUME_BACKUP)
-    assert (request.at_ms, request.excluded_us, result.stderr.count("old password")) == (*expected, 2)
+    assert (request.at_ms, request.excluded_us, result.stderr.count("old password")) == (*expected, 1)
 
 
 @pytest.mark.parametrize("error", ["", "the target is full"])
@@ -282,7 +282,7 @@ def test_a_backup_is_not_a_plain_success_while_an_image_is_missing_from_the_targ
         ("ACTIVE", {"damage": "lost pack", "damaged_at_ms": 1}, "ok"),
         ("ACTIVE", {"damage": "lost pack", "damaged_at_ms": 3}, "damaged"),
         ("ACTIVE", {"backup": {"error": "offline"}}, "backup failed"),
-        ("REPLACED", {"backup": {"error": "offline"}}, "ok"),
+        ("REPLACED", {"backup": {"error": "offline"}}, "REPLACED"),
         ("LOST", {}, "storage lost"),
     ],
 )
@@ -495,4 +495,4 @@ def test_failures_in_a_target_that_the_volume_no_longer_uses_are_no_warning(coor
     ]
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=repositories)
     assert ("timed out" in run("backup list").stderr) == (state == "DISABLED")
-    assert run("backup status").stdout.splitlines()[1].split()[2] == state
+    assert run("backup status").stdout.splitlines()[1].split()[4] == f"{state},"

@@ -27,7 +27,7 @@ def test_a_copy_is_shown_with_its_origin(copy_id, origin):
 def test_the_data_of_a_failed_release_is_shown_with_its_expiry():
     copy = PersistentVolume(id="a", state="COPY", snapshot_number=4, expires_at_ms=now_ms() + 174_600_000)
     _, text = describe_copy(PersistentVolume(), copy)
-    assert text.endswith("was replaced by a rollback with data, and is undo snapshot 4\nexpires in 2d0h")
+    assert text.endswith("was replaced by a rollback with data, and is snapshot 4\nexpires in 2d0h")
 
 
 @pytest.mark.parametrize(("error", "lines"), [("", ["Node h2 receives the log of shop/db."]), ("stopped", [])])

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cloudless.client.transport import rpc_catalog as rpc
-from cloudless.core.text.folder_names import list_folder_names
+from cloudless.core.text.folder_names import find_folder_path, list_folder_names
 from tests.unit.cli.option_effects_fixtures import sent
 from tests.unit.cli.volume_backups_fixtures import answer, restoring
 from tests.unit.cli.volume_backups_fixtures import coordinator as coordinator
@@ -67,7 +67,8 @@ def list_backed_up(coordinator):
     ],
 )
 def test_a_path_with_a_namespace_works_anywhere(coordinator, run, arguments, name):
-    assert f"using volume wiki/{name} (" in run(f"backup run {arguments}").stderr
+    selected = f"wiki/{find_folder_path(name)}"
+    assert (f"using volume {selected}" in run(f"backup run {arguments}").stderr) == (arguments != selected)
     assert list_backed_up(coordinator) == [f"wiki/{name}"]
 
 
@@ -120,7 +121,7 @@ def test_an_unreadable_compose_file_does_not_select_another_namespace(coordinato
     ],
 )
 def test_commands_accept_a_path_in_scripts_and_name_the_volume(coordinator, run, project, line, method, field):
-    assert f"using volume wiki/{DB} (./db)" in run(line.replace("PATH", "./db")).stderr
+    assert "using volume wiki/./db" in run(line.replace("PATH", "./db")).stderr
     assert {(request.namespace, getattr(request, field)) for request in sent(coordinator, method)} == {("wiki", DB)}
 
 
@@ -153,7 +154,7 @@ def test_a_path_that_was_a_directory_and_a_file_is_ambiguous(coordinator, run, n
 
 @pytest.mark.parametrize("line", ["backup list wiki/dbb", "backup status wiki/dbb", "backup delete wiki/dbb --all"])
 def test_a_misspelled_name_gets_a_suggestion(run, line):
-    assert "volume dbb does not exist in namespace wiki; did you mean wiki/./db?" in run(line).stderr
+    assert "volume dbb does not exist in project wiki; did you mean wiki/./db?" in run(line).stderr
 
 
 @pytest.mark.parametrize(("source", "kind"), [("./db", 0), ("./LocalSettings.php", 1)])
@@ -178,9 +179,12 @@ def test_a_folder_can_be_cloned(run, project, monkeypatch, target, expected):
 
 
 @pytest.mark.parametrize(("path", "kind"), [("./uploads", 0), ("./compose.yaml", 1)])
-def test_an_import_creates_the_volume_that_up_will_mount(coordinator, run, project, path, kind):
+def test_an_import_creates_the_volume_that_up_will_mount(coordinator, run, project, monkeypatch, path, kind):
     answer(coordinator, rpc.LIST_ARTIFACTS)
-    assert f"using volume wiki/{list_folder_names(path)[kind]} ({path})" in run(f"volume import {path} -f .").stderr
+    monkeypatch.setattr("cloudless.client.operations.volumes.volume_import.import_volume", lambda *_, **__: "h1")
+    result = run(f"volume import {path} -f . -o name")
+    assert f"using volume wiki/{path}" in result.stderr
+    assert result.stdout == f"volume/wiki/{list_folder_names(path)[kind]}\n"
 
 
 @pytest.mark.parametrize("text", ["./db", "wiki/./db", "db", DB])
@@ -192,27 +196,25 @@ def test_project_options_accept_a_path(coordinator, run, project, text):
     assert sent(coordinator, rpc.SET_PREVIEW_SETTINGS)[0].settings.volumes == [DB]
 
 
-def test_tables_show_the_path_and_other_formats_keep_the_name(run, names):
-    assert run("volume list -n other").stdout.splitlines()[1].split()[:4] == ["other", DB, "./db", "FREE"]
+def test_tables_show_the_path_and_other_formats_keep_the_name(run):
+    assert run("volume list -n other").stdout.splitlines()[1].split()[:3] == ["other", "./db", "FREE"]
     assert run("volume list -n other -o name").stdout == f"volume/other/{DB}\n"
     assert json.loads(run("volume list -n other -o json").stdout)[0]["name"] == DB
     for command in ("list", "status"):
-        assert run(f"backup {command} -n wiki").stdout.splitlines()[1].split()[:2] == [f"wiki/{OLD}", "./old"]
+        assert run(f"backup {command} -n wiki").stdout.splitlines()[1].split()[0] == "wiki/./old"
     assert "app:/var/lib/mysql" in run("volume get wiki/./db").stdout
     assert "once an hour" in run("backup status -n wiki").stdout
-    names["other"] = ["db"]
-    assert "FOLDER" not in run("volume list -n other").stdout
 
 
 def test_prompts_show_the_path_and_that_a_released_folder_is_refilled(run, project):
-    assert f"  {DB} (./db) (" in run("volume delete ./db", "n\n").stderr
+    assert "  ./db (" in run("volume delete ./db", "n\n").stderr
     assert "gets the files that `up` last uploaded from ./db" in run("volume release ./db", "n\n").stderr
 
 
 def test_the_removal_of_a_node_warns_about_the_only_copy_of_a_folder(coordinator, run, names):
     names[""] = [DB]
     answer(coordinator, rpc.REMOVE_NODE)
-    assert f"{DB} (./db). Tasks that use them will wait" in run("node remove h1 -y").stderr
+    assert "wiki/./db. Containers that use them will wait" in run("node remove h1 -y").stderr
 
 
 def test_a_script_lists_the_snapshots_of_a_volume_by_its_compose_name(coordinator, run, project):

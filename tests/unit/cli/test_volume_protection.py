@@ -38,7 +38,7 @@ def test_protect_prints_the_guarantees_and_reports_success_only_with_a_standby(c
     )
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume()])
     output = run(coordinator, "protect data --failover auto --interval 1m --no-wait").stdout
-    for text in ("About 35 s", "worst case is 84 s", "majority of the coordinators for 15 s", "will be protected"):
+    for text in ("About 35 s", "worst case is 84 s", "majority of the coordinators for 15 s", "is getting a standby"):
         assert text in output
     (request,) = sent(coordinator, rpc.PROTECT_VOLUME)
     assert (request.interval_s, request.HasField("max_lag_s")) == (60, False)
@@ -102,7 +102,7 @@ def test_unprotect_asks_first(coordinator):
     answer(coordinator, rpc.UNPROTECT_VOLUME, volumes=[build_volume()])
     run(coordinator, "unprotect data", "n\n")
     assert [request.dry_run for request in sent(coordinator, rpc.UNPROTECT_VOLUME)] == [True]
-    assert run(coordinator, "unprotect data -y").stdout == "volume/data is no longer protected\n"
+    assert run(coordinator, "unprotect data -y").stdout == "volume/data no longer has a standby\n"
 
 
 @pytest.mark.extended
@@ -114,4 +114,4 @@ def test_protect_waits_for_the_first_start_of_a_restarted_task(coordinator, stat
     answer(coordinator, rpc.LIST_VOLUMES, volumes=[build_volume(task_ids=["db.0"])])
     answer(coordinator, rpc.GET_TASK, task={"observed": {"state": f"TASK_STATE_{state}", "restarts": restarts}})
     result = run(coordinator, "protect data --wait --wait-timeout 1")
-    assert ("waiting for task db.0 to start" in result.stderr, result.exit_code != 0) == (waits, waits)
+    assert ("waiting for container db.0 to start" in result.stderr, result.exit_code != 0) == (waits, waits)

@@ -149,8 +149,8 @@ def test_who_empties_or_removes_a_node_is_told_which_tasks_wait_for_its_disk(coo
     drained = run(coordinator, "node", "drain", "agent-1", "--deadline", "10s", "--wait")
     assert "task db-a will be stopped when the drain deadline expires and will not be rescheduled" in drained.stderr
     assert (
-        "the task that uses volume db.data.0 cannot run, because the volume is still on the drained node. "
-        "To start the task, run `cloudless node uncordon agent-1`"
+        "the container that uses volume db.data.0 cannot run, because the volume is still on the drained node. "
+        "To start it, run `cloudless node uncordon agent-1`"
     ) in drained.stderr
     removed = run(coordinator, "node", "remove", "agent-1", "--yes")
     assert (removed.exit_code, "node agent-1 has the only copy of these volumes: db.data.0" in removed.stderr) == (

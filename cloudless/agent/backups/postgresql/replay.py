@@ -69,7 +69,7 @@ async def download_log(repository: Repository, wal: ArchivedWal, staging: Path) 
 
 def _move_segments(batch: Path, segments: Path) -> None:
     if batch.is_symlink():
-        raise BackupError("the archive contains a snapshot that is not a write-ahead log")
+        raise BackupError("the archive contains an entry that is not a write-ahead log")
     for path in batch.iterdir():
         path.replace(segments / path.name)
 

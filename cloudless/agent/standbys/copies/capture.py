@@ -143,7 +143,7 @@ class CopyCapture:
             raise Conflict(
                 f"a copy of volume {volume.name} would be incomplete, because the data in {entry.path} is still "
                 f"stored in Docker volume {entry.short_name}",
-                hint=f"restart task {entry.task_id} to migrate the data",
+                hint=f"restart container {entry.task_id} to migrate the data",
             )
         return await asyncio.to_thread(volume_path(self._store.data_dir, volume_id).is_dir)
 
@@ -212,7 +212,7 @@ class CopyCapture:
             await writers.run_frozen(worker.copy_frozen, FREEZE_TIMEOUT_S, self._store.data_dir / FREEZE_JOURNAL)
         except FreezeTimeout as error:
             raise FreezeTimeout(
-                f"the volumes change too quickly to be copied while their tasks pause for {FREEZE_TIMEOUT_S:g} s",
+                f"the volumes change too quickly to be copied while their containers pause for {FREEZE_TIMEOUT_S:g} s",
                 hint="try again when there are fewer writes, or use `cloudless volume protect`, which needs no copy",
             ) from error
         except (BackupError, ExecutorError) as error:

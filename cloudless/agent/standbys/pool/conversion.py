@@ -126,7 +126,7 @@ class VolumeConverter:
     @contextmanager
     def _exclude_tasks(self, volume: HeldVolume) -> Iterator[None]:
         if users := self._list_users(volume):
-            raise TemporaryError(f"task {users[0]} may be using volume {volume.name} and has not stopped yet")
+            raise TemporaryError(f"container {users[0]} may be using volume {volume.name} and has not stopped yet")
         self._final_passes[volume] = asyncio.Event()
         try:
             yield

@@ -59,7 +59,7 @@ class PooledVolumes:
             raise Conflict(
                 f"a snapshot of volume {volume.name} would be incomplete, because the data in {entry.path} is still "
                 f"stored in Docker volume {entry.short_name}",
-                hint=f"restart task {entry.task_id} to migrate the data",
+                hint=f"restart container {entry.task_id} to migrate the data",
             )
         return subvolume
 

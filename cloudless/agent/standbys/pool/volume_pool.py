@@ -121,7 +121,9 @@ class VolumePool:
             if has_pool(self.data_dir):
                 return
             if reason := check_pool_support(self.data_dir):
-                raise Conflict(f"the node cannot store protected volumes: {reason}", hint="use volume backups instead")
+                raise Conflict(
+                    f"the node cannot store volumes with standbys: {reason}", hint="use volume backups instead"
+                )
             if is_on_btrfs(self.path):
                 self._initialize()
             elif size_bytes := self._measure().plan_initial_size():

@@ -185,7 +185,9 @@ class Starter:
         if current is None or (current.state, current.attempt) != (TaskState.STARTING, attempt):
             raise TemporaryError("the task was stopped before it started")
         if self._has_fence_expired(current):
-            raise ExecutorUnavailable("the task mounts a protected volume and waits for contact with the coordinators")
+            raise ExecutorUnavailable(
+                "the container mounts a volume with a standby and waits for contact with the coordinators"
+            )
 
     async def _obtain_folders(self, task: LocalTask, attempt: int) -> None:
         """Download the folders that the task mounts from the cluster to this node. Raises ExecutorError if fetching

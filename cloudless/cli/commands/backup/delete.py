@@ -87,7 +87,7 @@ def _delete_damaged_states(target: str, yes: bool, timeout_s: float | None, requ
     from cloudless.client.operations.backups.volumes.backups import delete_damaged_states, wait_states_deleted
 
     options = current()
-    _confirm_damaged(f"cluster states, images and folders of all namespaces in target {target}", yes)
+    _confirm_damaged(f"cluster states, images and folders of all projects in target {target}", yes)
     with options.client() as client:
         count = delete_damaged_states(client, target, request_id)
         if timeout_s is not None:

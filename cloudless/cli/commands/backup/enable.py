@@ -22,7 +22,7 @@ _all_option = click.option(
     "--all",
     "all_volumes",
     is_flag=True,
-    help="Select all current and future volumes. If a namespace is selected, only its volumes are affected.",
+    help="Select all current and future volumes. If a project is selected, only its volumes are affected.",
 )
 
 
@@ -38,7 +38,7 @@ _all_option = click.option(
     "--method",
     type=click.Choice(["auto", "snapshot", "in-place", "live", "postgresql", "mysql"]),
     help="How VOLUME is captured. auto copies the files consistently. snapshot moves the volume into the Btrfs pool, "
-    "which restarts its tasks once. in-place needs no free space, but pauses the tasks for longer. "
+    "which restarts its containers once. in-place needs no free space, but pauses the containers for longer. "
     "live reads plain files without a pause. postgresql and mysql store a dump. "
     "Default: auto, or a dump if a database is too large to copy.",
 )
@@ -73,13 +73,13 @@ _all_option = click.option(
     "--freeze-timeout",
     "freeze_timeout_s",
     type=Duration(),
-    help="Fail the backup if it would freeze the volume's tasks for longer than this. Default: 10s.",
+    help="Fail the backup if it would freeze the volume's containers for longer than this. Default: 10s.",
 )
 @click.option(
     "--dump-command",
     callback=parse_command,
     metavar="COMMAND",
-    help="Run COMMAND in the task, and back up its output instead of the volume's files.",
+    help="Run COMMAND in the container, and back up its output instead of the volume's files.",
 )
 @click.option(
     "--restore-command",
@@ -93,7 +93,7 @@ _all_option = click.option(
     metavar="COMMAND",
     help="Command that tests the restored data during a verification, without network access.",
 )
-@click.option("--workload", metavar="NAME", help="Workload that runs the commands, if several write to the volume.")
+@click.option("--workload", metavar="NAME", help="Service that runs the commands, if several write to the volume.")
 @save_key_option
 @wait_options(WAIT_TIMEOUT_S)
 @accepts_yes

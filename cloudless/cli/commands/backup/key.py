@@ -35,7 +35,7 @@ from cloudless.errors import NotFound
 )
 @click.option("--on-coordinator", is_flag=True, hidden=True, help="Read the new key of --replace from stdin.")
 @yes_option
-@rejects_namespace("the recovery key applies to all namespaces")
+@rejects_namespace("the recovery key applies to all projects")
 @ssh_access_options
 def key(
     *,

@@ -20,7 +20,8 @@ def list_(volume: str | None) -> None:
     """List the backups of VOLUME or of all volumes, oldest first. Backups of deleted volumes are included."""
     connect_early()
     from cloudless.cli.output.formats import show_list
-    from cloudless.cli.output.volume_backup_views import BACKUPS, DATA_LEGEND, warn_about_errors
+    from cloudless.cli.output.volume_backup_views import BACKUPS, describe_legend, warn_about_errors
+    from cloudless.cli.output.wrapping import echo_wrapped
     from cloudless.client.operations.backups.volumes.backup_rows import list_backup_rows
 
     response, empty = _fetch(volume)
@@ -29,8 +30,7 @@ def list_(volume: str | None) -> None:
     rows = list_backup_rows(response)
     show_list(current(), BACKUPS, rows, empty=empty)
     if current().output in ("table", "wide"):
-        for value in sorted({row.data for row in rows} & DATA_LEGEND.keys()):
-            click.echo(f"DATA {value}: {DATA_LEGEND[value]}", err=True)
+        echo_wrapped(describe_legend(rows), err=True)
     warn_about_errors(response)
 
 
@@ -41,7 +41,7 @@ def status(volume: str | None) -> None:
 
     RECOVERY-POINT is the time of the oldest data that a recovery from the target would restore, including the cluster
     state. A database with an archived log gets all commits up to the end of its last period. With VOLUME, other volumes
-    are ignored.
+    are ignored. `-o wide` adds the number of backups, the time of the next one, and the details of each policy.
     """
     connect_early()
     from cloudless.cli.output.formats import show_list, show_plain
@@ -55,6 +55,7 @@ def status(volume: str | None) -> None:
         describe_schedules,
         warn_about_errors,
     )
+    from cloudless.cli.output.wrapping import echo_wrapped
 
     options = current()
     response, empty = _fetch(volume, include_recovery=True)
@@ -62,13 +63,12 @@ def status(volume: str | None) -> None:
         return show_plain(options, to_plain(response))
     if response.recovery and options.output != "name":
         show_list(options, RECOVERY, response.recovery)
-        for line in (*list_notes(response.recovery), ""):
-            click.echo(line)
+        echo_wrapped([*list_notes(response.recovery), ""])
     show_list(options, build_repository_listing(response), response.repositories, empty=empty)
     if options.output != "name" and any(info.state == "REPLACED" for info in response.repositories):
-        click.echo(f"STATE REPLACED: {DATA_LEGEND['replaced']}", err=True)
-    for line in (*describe_schedules(response), *describe_periods(response)) if options.output != "name" else ():
-        click.echo(line)
+        echo_wrapped([f"REPLACED: {DATA_LEGEND['replaced']}"], err=True)
+    if options.output != "name":
+        echo_wrapped([*describe_schedules(response), *describe_periods(response)])
     if response.policies and options.output != "name":
         click.echo()
         show_list(options, POLICIES, response.policies)

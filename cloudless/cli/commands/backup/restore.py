@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any
 
 import click
@@ -25,7 +24,9 @@ from cloudless.cli.options.write_options import plan_only_option, request_id_opt
 @click.option("--only", is_flag=True, help="Do not change the volumes that were backed up together with VOLUME.")
 @click.option("--again", is_flag=True, help="Restore even if VOLUME was last restored from the same backup.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore in progress, or dismiss a failed restore.")
-@click.option("--undo", is_flag=True, help="Return to the data from before the last restore, and restart the tasks.")
+@click.option(
+    "--undo", is_flag=True, help="Return to the data from before the last restore, and restart the containers."
+)
 @plan_only_option
 @yes_option
 @wait_options(WAIT_TIMEOUT_S)
@@ -35,7 +36,7 @@ def restore(
 ) -> None:
     """Restore VOLUME from a backup. By default, the newest backup is used.
 
-    The backup is restored next to the current data while the tasks keep running. The tasks then restart with the
+    The backup is restored next to the current data while the containers keep running. They then restart with the
     restored data, and the command fails if they do not start. The previous data is kept as a copy until you delete it,
     and --undo returns to it.
 
@@ -80,20 +81,8 @@ def restore(
         if wait and volumes[0].state == "RESTORING":
             volumes = restores.wait_restored(client, namespace, name, response.order, wait_timeout)
         show_restore(client, options, volumes, is_repeated=is_repeated)
-        try:
-            if wait:
-                wait_for_workloads(client, volumes, wait_timeout)
-        finally:  # A mismatch can be the reason why a workload does not start.
-            if wait or not yes:
-                _repeat_mismatches(response.mismatches)
-
-
-def _repeat_mismatches(mismatches: Iterable[str]) -> None:
-    """The progress and the prompt have separated the first warning from the result, which the user must act on."""
-    from cloudless.client.progress import warn
-
-    for mismatch in mismatches:
-        warn(mismatch)
+        if wait:
+            wait_for_workloads(client, volumes, wait_timeout)
 
 
 def _parse_selection(
@@ -111,7 +100,7 @@ def _parse_selection(
     new_name = build_new_name((new_name or "").removeprefix(f"{namespace}/"), name)
     if "/" in new_name:
         raise click.UsageError(
-            f"--as cannot restore the backup outside namespace {namespace}. For the newest data, use "
+            f"--as cannot restore the backup outside project {namespace}. For the newest data, use "
             "`cloudless volume clone`. Otherwise, restore it under a new name, and then transfer that volume with "
             "`cloudless volume export` and `cloudless volume import`"
         )
@@ -145,12 +134,8 @@ def _undo(
         if wait_timeout_s is not None and volumes[0].state == "RESTORING":
             volumes = wait_undone(client, namespace, name, response.order, wait_timeout_s)
         show_undo(client, options, volumes, is_repeated=is_repeated)
-        try:
-            if wait_timeout_s is not None:
-                wait_for_workloads(client, volumes, wait_timeout_s)
-        finally:
-            if wait_timeout_s is not None or not yes:
-                _repeat_mismatches(response.mismatches)
+        if wait_timeout_s is not None:
+            wait_for_workloads(client, volumes, wait_timeout_s)
 
 
 def _cancel(namespace: str, name: str, flags: dict[str, Any], request_id: str) -> None:

@@ -15,7 +15,7 @@ from cloudless.cli.options.target_credentials import read_target_settings, targe
 from cloudless.cli.options.unsupported_options import ignores_namespace, rejects_namespace
 from cloudless.cli.options.volume_backups import save_key_option
 
-_CLUSTER_WIDE = "a backup target applies to all namespaces"
+_CLUSTER_WIDE = "a backup target applies to all projects"
 _append_only_option = click.option(
     "--append-only", is_flag=True, help="Declare that the credentials cannot delete data."
 )

@@ -40,7 +40,7 @@ def snapshot() -> None:
 @ignores_namespace("a backup contains all namespaces.")
 @no_names
 def save(file: Path | None, key_file: Path | None, unencrypted: bool, quick: bool) -> None:
-    """Save a backup of the cluster.
+    """Save a state backup.
 
     The backup is written to FILE on this machine and replaces any earlier backup at that path. Without FILE, it is
     saved to the target configured in the backup schedule.
@@ -92,7 +92,7 @@ def _save_to_target() -> None:
 
 @snapshot.command("list", cls=Command)
 def list_backups() -> None:
-    """List the backups in the configured backup target.
+    """List the state backups in the configured backup target.
 
     If the target is a local directory, all coordinators are queried. Each backup is listed once, with the locations
     of its copies.
@@ -139,7 +139,7 @@ def _build_listing(other_locations: dict[str, list[str]]) -> Any:
 @click.argument("file", type=_FILE, required=False)
 @no_names
 def fetch(name: str, file: Path | None) -> None:
-    """Download backup NAME from the backup target to FILE on this machine. The content is copied unchanged."""
+    """Download state backup NAME from the target to FILE on this machine. The content is copied unchanged."""
     from cloudless.cli.output.formats import show_result
     from cloudless.client.operations.backups.state import fetch_from_any, require_replaceable
 
@@ -157,7 +157,7 @@ def fetch(name: str, file: Path | None) -> None:
 @click.argument("file", type=_FILE)
 @no_names
 def inspect(file: Path) -> None:
-    """Show the metadata of backup FILE and check whether the file is truncated.
+    """Show the metadata of state backup FILE and check whether the file is truncated.
 
     No key is needed. Use `verify` to check the content.
     """
@@ -202,7 +202,7 @@ def _describe_header(header: Header, is_complete: bool) -> list[tuple[str, str]]
 )
 @no_names
 def verify(file: Path, key_file: Path | None, quick: bool) -> None:
-    """Check the integrity of backup FILE and test that it can be restored.
+    """Check the integrity of state backup FILE and test that it can be restored.
 
     The test restores an etcd member from the backup, starts it and compares its state with the expected state.
     """
@@ -257,7 +257,7 @@ def restore(
     key_file: Path | None,
     quick: bool,
 ) -> None:
-    """Create the first coordinator of a new cluster from backup FILE.
+    """Create the first coordinator of a new cluster from state backup FILE.
 
     The data is restored into an empty data directory on this host. Afterwards, start the coordinator and add the other
     coordinators as new members. No options are needed if the coordinator's CLOUDLESS_* settings are in the environment.
@@ -305,7 +305,7 @@ def restore(
 @cluster_wide
 @no_names
 def prune(dry_run: bool) -> None:
-    """Delete old backups according to the retention settings of the backup schedule.
+    """Delete old state backups according to the retention settings of the backup schedule.
 
     If the target is a local directory, backups are pruned on every coordinator.
     """
@@ -345,7 +345,7 @@ def schedule(
     verify: bool | None,
     enabled: bool | None,
 ) -> None:
-    """Show or change the backup schedule. The output includes the result of the last backup."""
+    """Show or change the schedule of the state backups. The output includes the result of the last backup."""
     from cloudless.cli.output.backup_schedule import describe_schedule
     from cloudless.cli.output.formats import show_fields, show_plain
     from cloudless.cli.output.serialization import to_plain

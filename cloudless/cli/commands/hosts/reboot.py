@@ -27,8 +27,8 @@ def reboot(
 ) -> None:
     """Reboot hosts over SSH, one at a time.
 
-    Stateless tasks and protected volumes move to other nodes first. All other tasks stop cleanly and return with their
-    data. The next host is rebooted only when the coordinators, workloads and standbys have recovered.
+    Stateless tasks and volumes with a standby move to other nodes first. All other tasks stop cleanly and return with
+    their data. The next host is rebooted only when the coordinators, workloads and standbys have recovered.
 
     The command stops at the first failure. Repeat it to continue with the remaining hosts.
     """

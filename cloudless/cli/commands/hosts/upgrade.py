@@ -48,7 +48,7 @@ class _Arguments:
     "--allow-task-restart",
     cls=ExpertOption,
     is_flag=True,
-    help="Continue on a host that is so slow that the fence of a protected volume may restart its task.",
+    help="Continue on a host that is so slow that the fence of a volume may restart its container.",
 )
 @click.option(
     "--wait-timeout",

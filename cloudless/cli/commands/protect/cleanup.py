@@ -33,6 +33,7 @@ def cleanup(project: str | None, keep_copies: bool, dry_run: bool, yes: bool) ->
     """
     from cloudless.cli.interaction.volume_prompts import build_deletion_prompt
     from cloudless.client.operations.protection.failover_cleanup import clean_up, plan_cleanup
+    from cloudless.core.text.folder_names import replace_folder_names
 
     namespace = select_namespace(project)
     with current().client() as client:
@@ -40,7 +41,7 @@ def cleanup(project: str | None, keep_copies: bool, dry_run: bool, yes: bool) ->
         prompt = build_deletion_prompt(client, plan.copies) if plan.copies else "Acknowledge these failovers?"
         *details, question = prompt.split("\n")
         for line in (*_describe_failovers(plan), *details):
-            click.echo(line, err=True)
+            click.echo(replace_folder_names(line), err=True)
         if plan.volumes and not dry_run:
             confirm_plan(question, yes=yes)
             clean_up(client, plan)
@@ -69,10 +70,14 @@ def _describe_failovers(plan: CleanupPlan) -> Iterator[str]:
 
 def _show_result(plan: CleanupPlan, dry_run: bool) -> None:
     from cloudless.cli.output.formats import show_result
+    from cloudless.core.text.folder_names import describe_volume_name
 
     done = "would be cleaned up (dry run)" if dry_run else "cleaned up"
-    lines = [f"volume/{plan.namespace}/{volume.name} {done}" for volume in plan.volumes]
-    lines += [f"volume/{plan.namespace}/{name} is unchanged: {reason}" for name, reason in plan.postponed.items()]
+    lines = [f"volume/{plan.namespace}/{describe_volume_name(volume.name)} {done}" for volume in plan.volumes]
+    lines += [
+        f"volume/{plan.namespace}/{describe_volume_name(name)} is unchanged: {reason}"
+        for name, reason in plan.postponed.items()
+    ]
     document = {
         "project": plan.namespace,
         "dryRun": dry_run,

@@ -12,11 +12,11 @@ from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import describe_cluster
 from cloudless.cli.output.formats import show_plain
 from cloudless.cli.output.serialization import to_plain
-from cloudless.cli.output.wrapping import wrap_line
+from cloudless.cli.output.wrapping import echo_wrapped, wrap_line
 from cloudless.client.operations.protection.destination import ADD, REPLACE, REUSE, DestinationPlan
 from cloudless.client.operations.protection.planning import ProjectPlan
 from cloudless.core.text.durations import format_duration
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 from cloudless.rpc.v1.project_protection_pb2 import PlannedStandby, ProtectProjectResponse
 
 _PAUSE_COST = "A backup can briefly pause the services that write to the volume."
@@ -33,11 +33,11 @@ def show_plan(options: Options, plan: ProjectPlan, key_file: Path | None, *, is_
         return show_plain(options, to_plain(plan.proposal) | names | {"newTargetUrl": plan.new_target_url})
     is_full = is_result or options.verbose
     sections = _list_full_sections(plan, key_file) if is_full else _list_brief_sections(plan, key_file)
-    click.echo(f"Plan for project {plan.namespace} in cluster {describe_cluster()}:", err=not is_result)
+    echo_wrapped([f"Plan for project {plan.namespace} in cluster {describe_cluster()}:"], err=not is_result)
     for title, lines in sections.items():
-        for index, line in enumerate(map(add_folder_paths, lines)):
+        for index, line in enumerate(map(replace_folder_names, lines)):
             label = f"  {'' if index else title:<15}"
-            for row in [label + line] if is_full else wrap_line(label, line):
+            for row in wrap_line(label, line):
                 click.echo(row, err=not is_result)
     if is_result:
         click.echo("Nothing was changed. To apply the plan, run the command without --dry-run.", err=True)
@@ -152,7 +152,7 @@ def _describe_standbys(proposal: ProtectProjectResponse) -> Iterator[str]:
         return
     for standby in proposal.standbys:
         yield f"{', '.join(standby.volumes)}: {_describe_action(proposal, standby)}."
-    yield "Later volumes inherit the protection. If one already has data by then, its services restart once."
+    yield "Later volumes get a standby too. If one already has data by then, its services restart once."
 
 
 def _describe_action(proposal: ProtectProjectResponse, standby: PlannedStandby) -> str:

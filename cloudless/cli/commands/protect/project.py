@@ -119,6 +119,7 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
     from cloudless.cli.commands.protect.result_view import describe_next_step, show_summary
     from cloudless.cli.interaction.recovery_key import deliver_key, require_key_destination
     from cloudless.cli.output.recovery_command import describe_recovery
+    from cloudless.cli.output.wrapping import echo_wrapped
     from cloudless.client.operations.backups.volumes.targets import list_targets
     from cloudless.client.operations.protection import steps
     from cloudless.client.operations.protection.destination import set_up_destination
@@ -156,5 +157,6 @@ def _set_up(namespace: str, flags: dict[str, Any]) -> None:
         target = next((other for other in list_targets(client) if other.name == plan.target), None)
     written_key = None if plan.proposal.recovery_key_saved else key_file
     recovery = describe_recovery(target, written_key, flags) if target is not None else []
-    for line in ("", *recovery, *describe_next_step(plan, key, key_file, is_brief=is_brief)):
+    for line in ("", *recovery):
         click.echo(line, err=True)
+    echo_wrapped(describe_next_step(plan, key, key_file, is_brief=is_brief), err=True)

@@ -6,7 +6,7 @@ The brief summary omits only the details that are no reason for a "no", "partly"
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cloudless.cli.interaction.recovery_key import warn_about_key_location
@@ -31,11 +31,9 @@ def show_summary(options: Options, namespace: str, summary: CheckProtectionRespo
 
 def _format_full_summary(summary: CheckProtectionResponse) -> Iterator[str]:
     for failure in summary.failures:
-        yield f"  {failure.survives:<9}{failure.title}"
-        yield from (_DETAIL_INDENT + detail for detail in failure.details)
+        yield from _format_failure(failure.survives, failure.title, failure.details)
     yield ""
-    yield "Not protected:"
-    yield from (f"  - {risk}" for risk in summary.unprotected)
+    yield from _format_risks(summary)
 
 
 def _format_brief_summary(summary: CheckProtectionResponse) -> Iterator[str]:
@@ -43,10 +41,18 @@ def _format_brief_summary(summary: CheckProtectionResponse) -> Iterator[str]:
     for failure in summary.failures:
         groups.setdefault((failure.kind, failure.survives, _list_reasons(failure)), []).append(failure)
     for (_, survives, reasons), failures in groups.items():
-        yield from wrap_line(f"  {survives:<9}", _join_titles(failures))
-        for reason in reasons:
-            yield from wrap_line(_DETAIL_INDENT, reason)
-    yield "Not protected:"
+        yield from _format_failure(survives, _join_titles(failures), reasons)
+    yield from _format_risks(summary)
+
+
+def _format_failure(survives: str, title: str, details: Iterable[str]) -> Iterator[str]:
+    yield from wrap_line(f"  {survives:<9}", title)
+    for detail in details:
+        yield from wrap_line(_DETAIL_INDENT, detail)
+
+
+def _format_risks(summary: CheckProtectionResponse) -> Iterator[str]:
+    yield "Remaining risks:"
     for risk in summary.unprotected:
         yield from wrap_line("  - ", risk)
 

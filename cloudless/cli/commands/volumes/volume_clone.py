@@ -32,7 +32,7 @@ def clone(
 ) -> None:
     """Create volume TARGET from the standby of SOURCE, or else from its newest backup.
 
-    SOURCE is neither paused nor changed. TARGET is in the same namespace unless you write NAMESPACE/NAME.
+    SOURCE is neither paused nor changed. TARGET is in the same project unless you write PROJECT/NAME.
     """
     from cloudless.cli.output.formats import show_result
     from cloudless.cli.output.serialization import to_plain

@@ -34,10 +34,10 @@ from cloudless.cli.options.write_options import if_revision_option, request_id_o
     "--stop-after",
     "stop_after_s",
     type=Duration(),
-    help="With automatic failover, stop the tasks if their node is isolated for this long. Default: 15s.",
+    help="With automatic failover, stop the containers if their node is isolated for this long. Default: 15s.",
 )
 @click.option(
-    "--stop-grace", "stop_grace_s", type=Duration(), help="Time that an isolated task has to exit. Default: 5s."
+    "--stop-grace", "stop_grace_s", type=Duration(), help="Time that an isolated container has to exit. Default: 5s."
 )
 @click.option("--dry-run", is_flag=True, help="Show the downtime and the worst-case loss without changing anything.")
 @wait_options(86400.0)
@@ -49,8 +49,8 @@ def protect(
 ) -> None:
     """Keep a standby copy of volume NAME on another node.
 
-    The volumes that must be on the same node are protected too. Their tasks restart once while the data moves to Btrfs.
-    Replication is asynchronous, so a failover loses the most recent writes. A standby does not replace backups.
+    The volumes that must be on the same node get a standby too. Their containers restart once while the data moves to
+    Btrfs. Replication is asynchronous, so a failover loses the most recent writes. A standby does not replace backups.
 
     Run the command again to change settings. The settings that you omit keep their values.
     """
@@ -70,11 +70,11 @@ def protect(
             show_fields(options, describe_guarantees(response, qualified(namespace, name)))
         volumes = wait_protected(client, namespace, name, wait_timeout) if wait and not dry_run else response.volumes
     is_ready = all(volume.standby.state == "READY" for volume in volumes)
-    outcome = "is protected" if is_ready else "will be protected when its standby is ready; see `cloudless volume list`"
-    show_outcome(options, response, volumes, "would be protected (dry run)" if dry_run else outcome)
+    outcome = "has a standby" if is_ready else "is getting a standby; see `cloudless volume list`"
+    show_outcome(options, response, volumes, "would get a standby (dry run)" if dry_run else outcome)
     if others := ", ".join(response.unprotected_volumes):
         warn(
-            f"project {namespace} also uses these volumes, which have no standby: {others}; to protect all of them, "
+            f"project {namespace} also uses these volumes, which have no standby: {others}; to add the standbys, "
             f"run `cloudless protect {namespace}`"
         )
 
@@ -87,8 +87,8 @@ def protect(
 def unprotect(name: str, yes: bool, **write: Any) -> None:
     """Stop replicating volume NAME, and delete its standby and its snapshots.
 
-    This also applies to the volumes that are protected together with NAME. The tasks keep running, and the data stays
-    on Btrfs.
+    This also applies to the volumes that are replicated together with NAME. The containers keep running, and the data
+    stays on Btrfs.
     """
     from cloudless.cli.interaction.volume_prompts import build_prompt, confirm
     from cloudless.cli.output.formats import show_done
@@ -103,9 +103,9 @@ def unprotect(name: str, yes: bool, **write: Any) -> None:
             confirm(build_prompt(client, affected, question))
         volumes = unprotect_volume(client, namespace, name, **write)
     for volume in volumes:
-        show_done(options, "volume", qualified(namespace, volume.name), "is no longer protected")
+        show_done(options, "volume", qualified(namespace, volume.name), "no longer has a standby")
     if not volumes:
-        show_done(options, "volume", qualified(namespace, name), "is not protected")
+        show_done(options, "volume", qualified(namespace, name), "has no standby")
 
 
 @click.command(cls=Command)
@@ -114,7 +114,7 @@ def unprotect(name: str, yes: bool, **write: Any) -> None:
 @click.option(
     "--host-is-off",
     is_flag=True,
-    help="Confirm that the failed node's host is powered off. Required if no fence stops the old tasks.",
+    help="Confirm that the failed node's host is powered off. Required if no fence stops the old containers.",
 )
 @wait_options(86400.0)
 @if_revision_option("volume")
@@ -122,7 +122,7 @@ def unprotect(name: str, yes: bool, **write: Any) -> None:
 def failover(name: str, yes: bool, host_is_off: bool, wait: bool, wait_timeout: float, **write: Any) -> None:
     """Promote the standby of volume NAME after its node has failed.
 
-    The tasks start on the standby's node, without the writes that the standby had not received. If the old node
+    The containers start on the standby's node, without the writes that the standby had not received. If the old node
     returns, its data is kept as a copy. While the node is online, use `volume move`, which loses nothing.
     """
     from cloudless.cli.interaction.volume_prompts import confirm_failover

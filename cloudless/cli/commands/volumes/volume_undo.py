@@ -17,10 +17,10 @@ from cloudless.cli.options.write_options import if_revision_option, request_id_o
 @click.command(cls=Command)
 @click.argument("name", type=VOLUME)
 def snapshots(name: str) -> None:
-    """List the undo snapshots of volume NAME.
+    """List the snapshots of volume NAME.
 
-    A snapshot is part of the restore point that a release gets if it may migrate data. A protected volume gets one
-    before each release in its namespace. Snapshots are stored only on the volume's node, so they do not replace
+    A snapshot is part of the restore point that a release gets if it may migrate data. A volume with a standby gets
+    one before each release of its project. Snapshots are stored only on the volume's node, so they do not replace
     backups.
     """
     from cloudless.cli.output.formats import show_list
@@ -49,7 +49,7 @@ def revert(name: str, snapshot: int, yes: bool, wait: bool, wait_timeout: float,
     """Return volume NAME to its state before a release.
 
     SNAPSHOT is a number from `volume snapshots`. The volumes that were captured together with NAME are reverted too,
-    and their tasks restart. The current data is kept as a copy.
+    and their containers restart. The current data is kept as a copy.
 
     Only the data is reverted, so the current release may repeat its migration. To restore the code and the data
     together, use `cloudless rollback --with-data`.

@@ -153,7 +153,7 @@ def _describe_moves(contents: NodeContents) -> Iterator[str]:
     protected = name_volumes(volume for volume in contents.volumes if volume.HasField("protection"))
     unprotected = set(name_volumes(contents.volumes)) - set(protected)
     yield from format_names("Move these volumes, whose tasks stop during the copy: {}", unprotected)
-    yield from format_names("Move these protected volumes, which briefly stops their tasks: {}", protected)
+    yield from format_names("Move these volumes, which briefly stops their containers: {}", protected)
     yield from format_names("Drain the tasks of {}", name_workloads(contents.tasks))
     yield from format_names("Wait for another copy of {}", contents.artifacts)
 

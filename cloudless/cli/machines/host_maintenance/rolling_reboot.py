@@ -152,7 +152,7 @@ class RollingReboot:
         effects = reboot.predict_effects(self._client, host.name) if host.node else reboot.RebootEffects()
         volumes = (qualified(volume.namespace, volume.name) for volume in effects.volumes)
         steps = [
-            *format_names("Move these protected volumes, which briefly stops their tasks: {}", volumes),
+            *format_names("Move these volumes, which briefly stops their containers: {}", volumes),
             *format_names("Move the tasks of {}", name_workloads(effects.moving)),
             *format_names("Stop the tasks of {} until the host is back", name_workloads(effects.staying)),
             f"Reboot {target.machine.ssh.target}, and wait for the coordinators, workloads and standbys",

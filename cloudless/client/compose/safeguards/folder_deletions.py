@@ -58,8 +58,8 @@ def describe_deletion(deletion: FolderDeletion) -> str:
     lines = [f"  {repr(path)[1:-1]}" for path in paths[:LISTED_FILES_MAX]]
     lines += [f"  and {len(paths) - LISTED_FILES_MAX} more"] if len(paths) > LISTED_FILES_MAX else []
     heading = (
-        f"these files no longer exist in {deletion.directory} and will be deleted from volume {deletion.volume} (files "
-        "created or modified by a task are kept):"
+        f"these files no longer exist in {deletion.directory} and will be deleted from its volume (files created or "
+        "modified by a container are kept):"
     )
     return "\n".join((heading, *lines))
 

@@ -47,7 +47,7 @@ def resolve_path(client: Client, namespace: str, path: str, read: ReadOptions | 
         raise _explain_missing_path(namespace, path, known)
     if len(matches) > 1:
         raise Conflict(
-            f"{path} has been both a directory and a file in namespace {namespace}, so it has two volumes",
+            f"{path} has been both a directory and a file in project {namespace}, so it has two volumes",
             hint=f"specify `{namespace}/{matches[0]}` or `{namespace}/{matches[1]}`",
         )
     return matches[0]
@@ -61,7 +61,7 @@ def resolve_project_volume(client: Client, namespace: str, text: str) -> str:
         is_name = name in known or to_object_name(name) in known
         return name if is_name else next(iter(list_path_volumes(known, name)), name)
     if argument[0]:
-        raise InvalidSpec([FieldViolation(text, f"this volume is not in namespace {namespace}")])
+        raise InvalidSpec([FieldViolation(text, f"this volume is not in project {namespace}")])
     return resolve_path(client, namespace, name)
 
 
@@ -87,7 +87,7 @@ def describe_unknown_volume(client: Client, namespace: str, name: str, read: Rea
     if name in known:
         return ""
     suggestion = _suggest_volumes(namespace, name, known)
-    return f"volume {name} does not exist in namespace {namespace}; {suggestion}".removesuffix("; ")
+    return f"volume {name} does not exist in project {namespace}; {suggestion}".removesuffix("; ")
 
 
 def _suggest_volumes(namespace: str, text: str, known: Collection[str]) -> str:
@@ -102,7 +102,7 @@ def _suggest_volumes(namespace: str, text: str, known: Collection[str]) -> str:
 
 
 def _explain_missing_path(namespace: str, path: str, known: Collection[str]) -> NotFound:
-    message = f"namespace {namespace} has no volume for the path {path}"
+    message = f"project {namespace} has no volume for the path {path}"
     if not known:
         return NotFound(message, hint="run the command in the project's directory, or select the project with -n")
     for parent in PurePosixPath(path).parents:

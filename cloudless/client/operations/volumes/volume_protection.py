@@ -73,7 +73,7 @@ def wait_protected(client: Client, namespace: str, name: str, timeout_s: float) 
         nonlocal healthy_at_s
         volumes = [volume for volume in list_volumes(client, namespace) if name in volume.standby.group]
         if not volumes:
-            raise Conflict(f"volume {name} has no standby, because it was unprotected, released or deleted")
+            raise Conflict(f"the standby of volume {name} was removed, or the volume was released or deleted")
         standby = volumes[0].standby
         if standby.state not in ("BROKEN", "PRIMARY_DOWN"):
             healthy_at_s = time.monotonic()
@@ -83,10 +83,10 @@ def wait_protected(client: Client, namespace: str, name: str, timeout_s: float) 
                 hint=f"the cluster keeps trying until you run `cloudless volume unprotect {namespace}/{name}`",
             )
         if standby.state == "READY" and (task_id := _find_starting_task(client, volumes)):
-            return False, volumes, f"waiting for task {task_id} to start"
+            return False, volumes, f"waiting for container {task_id} to start"
         return standby.state == "READY", volumes, standby.message
 
-    return wait_for(poll, timeout_s, f"protected: volume {name}")
+    return wait_for(poll, timeout_s, f"ready: the standby of volume {name}")
 
 
 def _find_starting_task(client: Client, volumes: Sequence[PersistentVolume]) -> str:

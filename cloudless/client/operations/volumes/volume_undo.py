@@ -45,7 +45,9 @@ def wait_reverted(client: Client, namespace: str, name: str, order: str, timeout
         switch = volumes[0].switch
         if switch.phase == objects_pb2.SWITCH_PHASE_FAILED:
             raise Conflict(f"volume {name} was not reverted and is unchanged: {switch.message}")
-        progress = "stopping the tasks" if switch.phase == objects_pb2.SWITCH_PHASE_STOPPING else "cloning the snapshot"
+        progress = (
+            "stopping the containers" if switch.phase == objects_pb2.SWITCH_PHASE_STOPPING else "cloning the snapshot"
+        )
         return switch.phase == objects_pb2.SWITCH_PHASE_COMPLETED, volumes, switch.message or progress
 
     return wait_for(poll, timeout_s, f"reverted: volume {name}")

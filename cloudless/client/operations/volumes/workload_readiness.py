@@ -38,7 +38,7 @@ def wait_for_workloads(client: Client, volumes: Sequence[PersistentVolume], time
         return
     namespace, startup = volumes[0].namespace, _Startup(client, volumes, timeout_s)
     try:
-        workloads = wait_for(startup.poll, min(timeout_s, TIMEOUT_S_MAX), "ready: the workloads")
+        workloads = wait_for(startup.poll, min(timeout_s, TIMEOUT_S_MAX), "ready: the services")
     except WaitTimeout as error:
         if not error.needs_user:
             error.hint = f"{_DATA_IN_PLACE}; run `cloudless workload list -n {namespace}`, and check the logs"

@@ -59,7 +59,8 @@ class ProtectionHandlers:
             plan = plan_failover(view, namespace, name, order_id, now_ms, confirmed=request.host_is_off)
             if plan.needs_confirmation and not (request.host_is_off or request.dry_run):
                 raise Conflict(
-                    f"volume {name} cannot fail over, because tasks may still write to it on node {plan.group.node_id}",
+                    f"volume {name} cannot fail over, because containers may still write to it on node "
+                    f"{plan.group.node_id}",
                     hint="power off the node's host, and then repeat the request with --host-is-off (or set "
                     "`host_is_off` in the API request)",
                 )
@@ -142,7 +143,7 @@ def _describe_failover(view: View, plan: FailoverPlan) -> dict[str, Any]:
         "captured_at_ms": plan.standby.captured_at_ms,
         "offline_since_ms": node.status.since_ms if node and node.status and not node.reachable else 0,
         "needs_confirmation": plan.needs_confirmation,
-        "warnings": [f"the tasks may not start after the failover, because {obstacle}"] if obstacle else [],
+        "warnings": [f"the containers may not start after the failover, because {obstacle}"] if obstacle else [],
     }
 
 

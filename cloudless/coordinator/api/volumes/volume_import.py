@@ -58,7 +58,9 @@ class VolumeImportHandler:
             view, first.namespace or "default", first.name, request_id, self._access.clock.wall_ms()
         )
         if find_preview(view, volume.namespace):  # An import has no size limit, and could outlast the preview.
-            raise Conflict(f"cannot import a volume into preview {volume.namespace}", hint="copy the files into a task")
+            raise Conflict(
+                f"cannot import a volume into preview {volume.namespace}", hint="copy the files into a container"
+            )
         revision = 0
         if not is_imported(view, volume):
             require_new(view, volume)

@@ -73,7 +73,7 @@ async def maintain_target(
 async def _list_damaged(repository: Repository, path: str, subset: str, *, repair: bool) -> frozenset[str]:
     result = await repository.check(subset, repair=repair)
     if result.invalid_files:
-        raise CORRUPT_SNAPSHOT_FILE.build_error(path, f"snapshot {min(result.invalid_files)} is corrupted")
+        raise CORRUPT_SNAPSHOT_FILE.build_error(path, f"backup {min(result.invalid_files)} is corrupted")
     if result.is_unrepaired:
         raise CorruptBackup(
             f"repository {path} is damaged and was not repaired, because the target is append-only",

@@ -175,7 +175,7 @@ async def _record_snapshots(
     records, now_ms = context.job.repositories, context.now_ms()
     volume_ids = [saved.volume_id for saved in result.snapshots if _SNAPSHOT_ID.fullmatch(saved.snapshot_id)]
     if volume_ids != [record.volume_id for record in records] or not _METHOD.fullmatch(result.method):
-        raise BackupError(f"node {context.job.node_id} did not report a valid snapshot for every volume")
+        raise BackupError(f"node {context.job.node_id} did not report a valid backup for every volume")
     # A node with a wrong clock must not affect retention.
     captured_at_ms = min(max(result.captured_at_ms, context.attempt.started_at_ms), now_ms)
     if any(saved.is_unchanged for saved in result.snapshots):

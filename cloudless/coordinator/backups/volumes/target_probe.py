@@ -147,7 +147,7 @@ class TargetProbe:
             await self._open(credentials=self.pruning_credentials).forget([snapshot_id])
         except BackupError as error:
             raise TargetFailed(
-                f"cannot delete a test snapshot from {self.target.url}: {error.message}",
+                f"cannot delete a test backup from {self.target.url}: {error.message}",
                 hint="provide pruning credentials that can delete data, or declare the target as append-only",
             ) from error
 

@@ -29,7 +29,7 @@ Profiles = Mapping[str, VolumeProfile]
 
 _HIDDEN_ROOT_PASSWORD = {"MYSQL_RANDOM_ROOT_PASSWORD", "MARIADB_RANDOM_ROOT_PASSWORD", "MARIADB_ROOT_PASSWORD_HASH"}
 _EFFECTS = {
-    methods.SNAPSHOT: "back up from snapshots, which restarts the volume's tasks once",
+    methods.SNAPSHOT: "back up from snapshots, which restarts the volume's containers once",
     methods.LIVE: "back up the files while they are in use",
 }
 
@@ -111,7 +111,7 @@ def _advise_in_place(view: View, largest: VolumeRecord, volumes: Sequence[Volume
     timeout_s = min(FREEZE_TIMEOUT_MAX_S, 30 * math.ceil(freeze_s / 10))
     return (
         f"run `cloudless backup enable {qualified(largest.namespace, largest.name)} --method {methods.IN_PLACE} "
-        f"--freeze-timeout {timeout_s:g}s` to back up without a copy, which pauses the volume's tasks for about "
+        f"--freeze-timeout {timeout_s:g}s` to back up without a copy, which pauses the volume's containers for about "
         f"{freeze_s:.0f} s each time"
     )
 

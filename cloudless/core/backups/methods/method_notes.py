@@ -45,9 +45,9 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
     if method == methods.AUTO:
         yield f"Node {volume.node_id} has not reported the volume's file system, so the method is not known yet."
     elif method in (methods.FREEZE, methods.REFLINK):
-        yield "Each backup briefly pauses the tasks that write to the volume."
+        yield "Each backup briefly pauses the containers that write to the volume."
     elif method == methods.IN_PLACE:
-        yield "Each backup pauses the tasks that write to the volume while it reads and uploads the changed files."
+        yield "Each backup pauses the containers that write to the volume while it reads and uploads the changed files."
     elif method == methods.LIVE:
         yield "Files are read while they are in use, so a file that changes during a backup can be inconsistent."
     elif method in PRESETS:
@@ -57,7 +57,7 @@ def list_notes(view: View, entry: Assignment, method: str) -> Iterator[str]:
     elif entry.policy.method == methods.SNAPSHOT and (
         names := pool_conversion.build_unpooled_group(view, volume).names
     ):
-        yield f"The tasks that use {', '.join(names)} restart once, when the data moves into the node's Btrfs pool."
+        yield f"The services that use {', '.join(names)} restart once, when the data moves into the node's Btrfs pool."
         yield "The move needs space for a second copy. The pool never shrinks, and can halve database throughput."
     if methods.is_captured_alone(entry.policy) and (others := find_capture_group(view, volume) - {volume.name}):
         yield f"The volume is not captured at the same moment as {', '.join(sorted(others))}."

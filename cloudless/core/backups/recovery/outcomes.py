@@ -148,7 +148,7 @@ def list_host_path_warnings(view: View) -> Iterator[str]:
     for ref, workload in sorted(view.workloads.items()):
         volumes = workload.record.spec.volumes
         if paths := [volume.host_path for volume in volumes if volume.host_path and not volume.on_drive]:
-            yield f"workload {qualified(*ref)} mounts host paths, which backups do not cover: {', '.join(paths)}"
+            yield f"service {qualified(*ref)} mounts host paths, which backups do not cover: {', '.join(paths)}"
 
 
 def list_pre_deploy_warnings(view: View) -> Iterator[str]:
@@ -167,6 +167,6 @@ def list_pre_deploy_warnings(view: View) -> Iterator[str]:
             if volume.namespace == namespace and restore.source.captured_at_ms < finished_ms
         ]:
             yield (
-                f"a pre-deploy step of workload {qualified(namespace, name)} succeeded at {format_time(finished_ms)}, "
+                f"a pre-deploy step of service {qualified(namespace, name)} succeeded at {format_time(finished_ms)}, "
                 f"after the backup of volume {', '.join(older)}; if the step migrates that data, run its command again"
             )

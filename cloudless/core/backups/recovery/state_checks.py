@@ -40,7 +40,7 @@ def record_failed_check(status: StateBackupStatus, now_ms: int, error: str) -> S
 
 
 def request_deletion(view: View, target_name: str, now_ms: int) -> StateBackupStatus:
-    require_not_paused(view, f"delete snapshots from target {target_name}")
+    require_not_paused(view, f"delete backups from target {target_name}")
     status = get_status(view, catalog.get_target(view, target_name))
     if not status.damaged_ids:
         raise NotFound(
@@ -49,7 +49,7 @@ def request_deletion(view: View, target_name: str, now_ms: int) -> StateBackupSt
         )
     if not catalog.can_prune(view, target_name):
         raise Conflict(
-            f"cannot delete snapshots from the append-only target {target_name}",
+            f"cannot delete backups from the append-only target {target_name}",
             hint="add pruning credentials with `cloudless backup target add`",
         )
     return replace(status, deleting_ids=status.damaged_ids, maintenance_due_ms=now_ms)

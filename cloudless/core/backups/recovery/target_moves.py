@@ -107,7 +107,7 @@ def find_fault(
         description = f"lacks a part of the log before {format_backup_time(required[0].time_ms)}"
     elif missing_ids:
         example = min(missing_ids)[:SHORT_ID_LENGTH]
-        description = f"lacks {len(missing_ids)} of {len(required_ids)} snapshots, such as {example}"
+        description = f"lacks {len(missing_ids)} of {len(required_ids)} backups, such as {example}"
     elif not (description := damage):
         return None
     missing = (snapshot for snapshot in required if snapshot.id in missing_ids)

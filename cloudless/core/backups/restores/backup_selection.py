@@ -165,7 +165,7 @@ def select_newest(view: View, namespace: str, name: str, at_ms: int = 0) -> tupl
     backups, hint = list_backups(view, namespace, name), _format_list_hint(namespace, name)
     if not backups:
         raise NotFound(
-            f"volume {name} has no backup in namespace {namespace}",
+            f"volume {name} has no backup in project {namespace}",
             hint="run `cloudless backup list` to see all backups",
         )
     if at_ms and at_ms < (oldest_ms := backups[0].snapshot.captured_at_ms):

@@ -93,7 +93,7 @@ def renew_upgrade(volume: StoredVolume, now_ms: int, *, convert: bool) -> Change
     renewed = replace(upgrade, expires_at_ms=now_ms + LEASE_MS)
     if phase is RestorePhase.DOWNLOADING and upgrade.rehearsal_s:
         if convert:
-            reason = f"stop the tasks of volume {volume.record.name} for its upgrade"
+            reason = f"stop the containers of volume {volume.record.name} for its upgrade"
             return steps.update_restores([volume], reason, upgrade=renewed, phase=RestorePhase.SWITCHING)
         renewed = replace(upgrade, expires_at_ms=now_ms + CONFIRMATION_LEASE_MS)
     if renewed.expires_at_ms - upgrade.expires_at_ms < LEASE_MS // 6:

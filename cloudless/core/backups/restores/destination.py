@@ -174,5 +174,5 @@ def _check_workloads(capacity: FreeCapacity, node_id: str, requests: Sequence[Pl
     for request in requests:
         for obstacle in find_obstacles(request, node, capacity.affinity_rules_for(request)):
             if obstacle.code != "workload-affinity":  # The other workload may be waiting for a restore too.
-                return f"{obstacle.singular} (workload {request.workload})"
+                return f"{obstacle.singular} (service {request.workload})"
     return ""

@@ -130,9 +130,9 @@ def _assign_node(view: View, volumes: Sequence[StoredVolume], free_bytes: Mappin
 def _start_switch(view: View, volumes: Sequence[StoredVolume]) -> Change:
     node = view.nodes[get_restore(volumes[0]).node_id]
     if not node.schedulable and any(_is_in_use(view, volume.record) for volume in volumes):
-        error = f"node {node.id} was cordoned or drained during the restore, so the tasks would not start again"
+        error = f"node {node.id} was cordoned or drained during the restore, so the containers would not start again"
         return abort_restore(view, volumes, error)
-    reason = f"volume {_join_names(volumes)} was downloaded; stopping its tasks"
+    reason = f"volume {_join_names(volumes)} was downloaded; stopping its containers"
     return update_restores(volumes, reason, phase=RestorePhase.SWITCHING, message="")
 
 

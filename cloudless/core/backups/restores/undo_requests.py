@@ -68,7 +68,7 @@ def _require_usable_copies(view: View, namespace: str, volumes: Sequence[StoredV
         choose_destination(view, namespace, sources, UNMEASURED, node.id)
     obstacle = describe_full_disk(node) if node.schedulable else f"node {node.id} is cordoned or being drained"
     if obstacle and any(find_tasks_using(view, record.id, record.node_id) for record in records):
-        raise Conflict(f"{obstacle}, so the volume's tasks would not start again")
+        raise Conflict(f"{obstacle}, so the volume's containers would not start again")
 
 
 def _warn_about_related(view: View, namespace: str, names: Sequence[str]) -> Iterator[str]:

@@ -217,7 +217,7 @@ def _require_restartable(view: View, namespace: str, names: Iterable[str], node_
         if not view.nodes[node_id].schedulable and find_tasks_using(view, record.id, node_id):
             raise Conflict(
                 f"cannot restore volume {record.name}: node {node_id} is cordoned or being drained, so the volume's "
-                "tasks would not start again",
+                "containers would not start again",
                 hint=f"run `cloudless node uncordon {node_id}`, or select another node (`--node NODE`)",
             )
 

@@ -20,10 +20,10 @@ def get_command_workload(view: View, policy: BackupPolicy) -> WorkloadRecord:
     failure = f"cannot run the backup commands of volume {policy.volume}"
     if writers:
         names = ", ".join(record.name for record in writers)
-        raise Conflict(f"{failure}: several workloads write to it ({names})", hint=f"select a workload with {select}")
+        raise Conflict(f"{failure}: several services write to it ({names})", hint=f"select a service with {select}")
     selection = f" named {policy.workload}" if policy.workload else ""
     raise Conflict(
-        f"{failure}: no workload{selection} writes to it", hint=f"deploy the workload, or select another with {select}"
+        f"{failure}: no service{selection} writes to it", hint=f"deploy the service, or select another with {select}"
     )
 
 
@@ -65,8 +65,8 @@ def _require_authorized(view: View, policy: BackupPolicy, workload: WorkloadReco
     tasks = (view.tasks[task_id] for task_id in view.tasks_of(workload.namespace, workload.name))
     if find_privileges(workload.spec) or any(find_privileges(task.desired.spec) for task in tasks if not task.ended):
         raise Denied(
-            f"the backup commands of volume {policy.volume} cannot run in the privileged workload {workload.name}, "
-            "because the user who set them is bound to namespaces",
+            f"the backup commands of volume {policy.volume} cannot run in the privileged service {workload.name}, "
+            "because the user who set them is bound to projects",
             hint="an admin must set all commands of the volume in one `cloudless backup enable`",
         )
 

@@ -48,7 +48,7 @@ def explain_cost(repositories: Iterable[BackupRepository]) -> str:
     if not (measured := [snapshot for snapshot in latest if snapshot.copy_s]):
         return "the duration of its backups has not been measured yet"
     if (freeze_s := median_low(snapshot.freeze_s for snapshot in measured)) > FREEZE_MAX_S:
-        return f"a backup pauses its tasks for {freeze_s:.1f} s, and hourly backups may take {FREEZE_MAX_S:g} s"
+        return f"a backup pauses its containers for {freeze_s:.1f} s, and hourly backups may take {FREEZE_MAX_S:g} s"
     if (copy_s := median_low(snapshot.copy_s for snapshot in measured)) > COPY_MAX_S:
         return f"copying its data takes {copy_s:.0f} s, and hourly backups may take {COPY_MAX_S:g} s"
     return ""

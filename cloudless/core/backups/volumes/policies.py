@@ -100,7 +100,7 @@ def list_volume_workloads(view: View, namespace: str, name: str) -> Iterator[Wor
 def _list_uncovered_mounts(view: View, namespace: str, name: str) -> Iterator[Uncovered]:
     for record in list_volume_workloads(view, namespace, name):
         for subject, reason in filter(None, map(_describe_uncovered_mount, record.spec.volumes)):
-            yield Uncovered(record.namespace, f"{subject} of workload {record.name}", reason)
+            yield Uncovered(record.namespace, f"{subject} of service {record.name}", reason)
 
 
 def _describe_uncovered_mount(mount: Volume) -> tuple[str, str] | None:
@@ -109,5 +109,5 @@ def _describe_uncovered_mount(mount: Volume) -> tuple[str, str] | None:
     if mount.host_path:
         return f"bind mount {mount.host_path}", "host paths are not backed up"
     if not mount.persistent and not mount.folder:
-        return f"the temporary volume at {mount.mount_path}", "it is deleted with its task"
+        return f"the temporary volume at {mount.mount_path}", "it is deleted with its container"
     return None

@@ -57,7 +57,7 @@ def require_known_volume(view: View, namespace: str, name: str) -> None:
     hint = "run `cloudless volume list` or `cloudless backup list` to see the names"
     if 0 < len(names) <= LISTED_VOLUMES_MAX:
         hint = f"these volumes have backups: {', '.join(describe_volume_name(qualified(namespace, n)) for n in names)}"
-    raise NotFound(f"volume {name} does not exist in namespace {namespace}", hint=hint)
+    raise NotFound(f"volume {name} does not exist in project {namespace}", hint=hint)
 
 
 def request_backup(view: View, namespace: str, name: str, now_ms: int, *, scheduled: bool = False) -> BackupRepository:

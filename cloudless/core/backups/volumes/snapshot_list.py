@@ -10,7 +10,7 @@ from cloudless.core.model import VolumeSnapshot
 
 SNAPSHOTS_MAX = 300
 """The number of listed backups above which expired backups are no longer listed, and no snapshots are adopted."""
-MISSING = "the snapshot is missing from the target"
+MISSING = "the backup is missing from the target"
 CORRUPTED = "a check found that some of its data in the target is corrupted or missing"
 SUSPECTED = "some of its data in the target is corrupted or missing"
 """A stored mark with this text may stem from a failed read. The next check confirms or clears it."""

@@ -109,10 +109,10 @@ def require_complete(snapshot: ResticSnapshot) -> SnapshotTags:
     """Return the description of a complete volume backup. Raises BackupVerificationFailed for any other snapshot."""
     tags = parse_tags(snapshot)
     if tags is None:
-        raise BackupVerificationFailed(f"snapshot {snapshot.id[:8]} is not a volume backup", hint="use another backup")
+        raise BackupVerificationFailed(f"backup {snapshot.id[:8]} is not a volume backup", hint="use another backup")
     if not is_complete(snapshot):
         raise BackupVerificationFailed(
-            f"snapshot {snapshot.id[:8]} is incomplete: it contains {snapshot.file_count} of {tags.file_count} files "
+            f"backup {snapshot.id[:8]} is incomplete: it contains {snapshot.file_count} of {tags.file_count} files "
             f"and {snapshot.size_bytes} of {tags.size_bytes} bytes",
             hint="create a new backup, or use an earlier one",
         )

@@ -429,7 +429,7 @@ ROLLOUT = (
         "rollout.require_snapshot",
         Custom(lambda fields, name: None if fields.peek(name) is None else fields.flag(name, False), FLAG),
         "Does not start a new version if its [restore point](../guides/update.md#if-a-restore-point-fails), or the "
-        "undo snapshot of a protected volume, has failed.",
+        "snapshot of a volume with a standby, has failed.",
         default_label="true for migrations and new registry images with `rollbackRelease`, otherwise false",
     ),
 )

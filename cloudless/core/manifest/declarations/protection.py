@@ -42,7 +42,7 @@ PROTECT = Field(
     "protect",
     Nested(PROTECTION),
     "Keeps a [standby](../guides/failover.md) of a persistent volume on another node, as in "
-    "`protect: {failover: auto}`. Removing this field does not remove the protection; run "
+    "`protect: {failover: auto}`. Removing this field does not remove the standby; run "
     "`cloudless volume unprotect` afterwards.",
     label="mapping",
 )

@@ -34,7 +34,7 @@ class Remedy(NamedTuple):
 
 
 _REMEDIES: dict[str, Remedy] = {
-    Usage.SNAPSHOTS: Remedy("cloudless volume unprotect VOLUME", "ends its failover and deletes its undo snapshots"),
+    Usage.SNAPSHOTS: Remedy("cloudless volume unprotect VOLUME", "ends its failover and deletes its snapshots"),
     Usage.RESTORE_POINTS: Remedy("(old restore points are deleted automatically)"),
     Usage.POOL_SPACE: Remedy("(the pool reuses this space, but never shrinks)"),
     Usage.STORED_BACKUPS: Remedy("cloudless backup delete VOLUME --id ID", "deletes those backups"),

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from cloudless.core.cluster.seeds.host_address import ADDRESS_HINT
 from cloudless.core.monitoring.doctor.finding import Finding, FindingTemplate, Severity
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 from cloudless.core.versions import UPGRADE_ROUTE
 
 _T, _W, _N = Severity.TROUBLE, Severity.WARNING, Severity.NOTE
@@ -477,7 +477,7 @@ def create_finding(code: str, subject: str = "", *evidence: str, **names: object
         code,
         kind.severity,
         subject,
-        add_folder_paths(kind.says.format(**placeholders)),
-        tuple(add_folder_paths(line) for line in evidence if line),
+        replace_folder_names(kind.says.format(**placeholders)),
+        tuple(replace_folder_names(line) for line in evidence if line),
         kind.cure.format(**placeholders),
     )

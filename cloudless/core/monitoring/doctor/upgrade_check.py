@@ -133,7 +133,7 @@ def _check_cloudless_version(
     if level and target_version[:2] < level:
         yield (
             f"the cluster can no longer run version {target.version} because the upgrade to version "
-            f"{format_level(level)} is finished; to downgrade, restore a snapshot from before the upgrade"
+            f"{format_level(level)} is finished; to downgrade, restore a state backup from before the upgrade"
         )
     for coordinator in sorted(coordinators, key=lambda coordinator: coordinator.id):
         current = parse_version(coordinator.version)
@@ -196,7 +196,7 @@ def _list_notes(
             "restart blocks writes for a few seconds, but tasks keep running"
         )
     if len(changing) == len(coordinators):
-        yield "if you have no recent backup, create one first with `cloudless cluster snapshot save`"
+        yield "if you have no recent state backup, create one first with `cloudless cluster snapshot save`"
     else:
         yield (
             f"the upgrade is in progress: {len(coordinators) - len(changing)} of {len(coordinators)} coordinators run "

@@ -38,7 +38,7 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
         renewal = (
             "The leader creates a new backup within ten minutes."
             if settings.enabled
-            else "Enable scheduled backups with `cloudless cluster snapshot schedule --on`."
+            else "Enable scheduled state backups with `cloudless cluster snapshot schedule --on`."
         )
         yield build_problem(
             "backup-missing",
@@ -54,7 +54,7 @@ def find_backup_problems(view: View, observed: Observations, now_ms: int) -> Ite
             "",
             "the last backup of the cluster state (not of the volumes) is unavailable, because it is stored only on "
             f"{_name_coordinators(remaining)}",
-            f"Create another backup with `cloudless cluster snapshot save`. {_USE_SHARED_TARGET}",
+            f"Create another state backup with `cloudless cluster snapshot save`. {_USE_SHARED_TARGET}",
             causes=[f"coordinator-down/{holder}" for holder in remaining],
             coordinators=remaining,
         )

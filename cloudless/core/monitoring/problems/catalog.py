@@ -12,7 +12,7 @@ from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR, WARNING, 
 from cloudless.core.monitoring.problem_actions import ProblemAction
 from cloudless.core.tasks.docker_snap import DOCKER_SNAP
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.core.text.folder_names import add_folder_paths
+from cloudless.core.text.folder_names import replace_folder_names
 
 OBJECTS_MAX = 50
 """The maximum number of affected objects of each type that a problem lists.
@@ -112,8 +112,9 @@ _CONDITIONS = (
     ProblemKind(node_condition.TUNNEL_DOWN, ERROR, "Encryption is on, and the node has no working tunnel."),
     ProblemKind("tunnel-broken", ERROR,
         "The tunnel between two nodes has not worked for 30 seconds, or an agent cannot update its tunnel."),
-    ProblemKind(node_condition.POOL_FULL, ERROR, "The pool for protected volumes is almost full and cannot grow."),
-    ProblemKind(node_condition.POOL_BROKEN, ERROR, "The pool for protected volumes is missing, damaged or read-only."),
+    ProblemKind(node_condition.POOL_FULL, ERROR, "The pool for standbys and snapshots is almost full and cannot grow."),
+    ProblemKind(node_condition.POOL_BROKEN, ERROR,
+        "The pool for standbys and snapshots is missing, damaged or read-only."),
     ProblemKind(node_condition.POOL_SCRUB_ERRORS, WARNING,
         "The monthly scrub has found damaged data in the pool, or could not run. It is then repeated daily."),
     ProblemKind("node-clock-skew", WARNING,
@@ -170,7 +171,7 @@ _VOLUME_BACKUPS = (
         "The old recovery key is still valid an hour after its replacement, or the replacement cannot continue."),
 )
 _STANDBYS = (
-    ProblemKind("volume-standby-incomplete", WARNING, "The standby of a protected volume is not ready yet."),
+    ProblemKind("volume-standby-incomplete", WARNING, "The standby of a volume is not ready yet."),
     ProblemKind("volume-standby-lagging", ERROR,
         "A standby is further behind than its lag limit, so it would not be promoted automatically."),
     ProblemKind("volume-standby-broken", ERROR, "A standby cannot be created, updated or used."),
@@ -178,7 +179,7 @@ _STANDBYS = (
         "A standby is up to date, but would not be promoted automatically. This is a warning while the volume is "
         "being moved, restored or reverted."),
     ProblemKind("volume-primary-down", ERROR,
-        "The node or the pool of a protected volume has failed, and the standby has not been promoted yet."),
+        "The node or the pool of a volume has failed, and its standby has not been promoted yet."),
     ProblemKind("volume-failed-over", WARNING,
         "A volume has failed over and may have lost writes. The problem ends when you run `volume acknowledge`."),
 )
@@ -295,7 +296,7 @@ GROUPS = (
     ("Node conditions", _CONDITIONS),
     ("Backups", _BACKUPS),
     ("Volume backups", _VOLUME_BACKUPS),
-    ("Protected volumes", _STANDBYS),
+    ("Standbys", _STANDBYS),
     ("Volume moves, pushed images and folders", _TRANSFERS),
     ("Recovery from total loss", _RECOVERY),
     ("Workloads", _WORKLOADS),
@@ -335,7 +336,7 @@ def build_problem(
         kind=escape_controls(kind),
         severity=severity or KINDS[kind].severity,
         since_ms=since_ms,
-        message=escape_controls(add_folder_paths(message)),
+        message=escape_controls(replace_folder_names(message)),
         fix=escape_controls(fix),
         causes=tuple(dict.fromkeys(causes))[:OBJECTS_MAX],
         reason=reason,

@@ -22,7 +22,7 @@ _NAMED_TITLES: dict[str, str] = {
     Usage.CONTAINER: "the container of {}",
 }
 _TITLES: dict[str, str] = {
-    Usage.SNAPSHOTS: "the data of standbys and undo snapshots",
+    Usage.SNAPSHOTS: "the data of standbys and snapshots",
     Usage.RESTORE_POINTS: "the data of restore points",
     Usage.POOL_SPACE: "the unused part of the volume pool",
     Usage.PUSHED: "the store of pushed images and folders",

@@ -33,14 +33,14 @@ def find_recovery_problems(view: View, now_ms: int, *, restricted: bool) -> Iter
         yield build_problem(
             "recovery-unfinished",
             "",
-            "no task starts until the images and volumes have been restored from the backup target",
+            "no container starts until the images and volumes have been restored from the backup target",
             "If the command with `--restore` was interrupted, run the same command again.",
         )
     elif is_drill(view):
         yield build_problem(
             "automation-paused",
             "",
-            "this cluster is a recovery drill: tasks have no outbound access, and schedules, backups, certificate "
+            "this cluster is a recovery drill: containers have no outbound access, and schedules, backups, certificate "
             "orders and notifications are disabled",
             "Erase the hosts after the drill, because they contain the keys of the original cluster.",
         )

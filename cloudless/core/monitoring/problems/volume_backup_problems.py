@@ -304,7 +304,7 @@ class _RepositoryAnalysis:
             return advice
         retry_ms = schedule.compute_next_backup_ms(self.view, repository, self.policy, self.now_ms)
         if retry_ms is None:
-            return f"{advice} Until then, scheduled backups are suspended, because each attempt would pause the tasks."
+            return f"{advice} Until then, scheduled backups are suspended, because each one would pause the services."
         return advice + self._describe_retry(retry_ms)
 
     def _describe_retry(self, retry_ms: int) -> str:

@@ -169,7 +169,7 @@ def _describe_volume(run: _DrainRun, record: VolumeRecord, now_ms: int) -> Volum
             outcome, outcome=MOVES, to_node_id=run.destinations[record.id], reason=warn_about_move(record, now_ms)
         )
     if record.protection is None:
-        return replace(outcome, outcome=STAYS, reason="a drain moves only protected volumes")
+        return replace(outcome, outcome=STAYS, reason="a drain moves only volumes with a standby")
     return replace(outcome, outcome=STAYS, reason=run.obstacles.get(record.id, "the node's disk is unavailable"))
 
 

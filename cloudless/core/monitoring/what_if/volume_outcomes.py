@@ -45,7 +45,9 @@ def list_volume_outcomes(
                 reason = "no failover is possible until a new standby is complete"
                 yield _build_outcome(record, STANDBY_LOST, reason, loss_s=0.0)
         elif stored is not None and stored.record.replaced_id == record.id:
-            yield _build_outcome(record, RECREATED, "the task gets an empty volume", to_node_id=stored.record.node_id)
+            yield _build_outcome(
+                record, RECREATED, "the container gets an empty volume", to_node_id=stored.record.node_id
+            )
         elif standby is not None and _survives(before, standby, lost_node_ids):
             yield _describe_failover(after, record, standby, has_quorum=has_quorum)
         else:

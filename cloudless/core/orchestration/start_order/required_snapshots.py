@@ -32,7 +32,7 @@ def describe_snapshot_failure(view: View, namespace: str) -> str:
     for volume in list_stored_volumes(view, namespace):
         if volume.record.protection is not None and volume.record.node_id and volume.record.snapshot_error:
             return (
-                f"the undo snapshot of volume {volume.record.name} has failed: {volume.record.snapshot_error}; "
+                f"the snapshot of volume {volume.record.name} has failed: {volume.record.snapshot_error}; "
                 "fix the cause and deploy again, or set `rollout.requireSnapshot` to false to start without a snapshot"
             )
     return ""

@@ -69,8 +69,8 @@ def choose_first_node(
         )
         obstacles = (find_obstacle(request, capacity.nodes[node_id], nearby) for node_id in suitable)
         wait = find_obstacle_reason([obstacle.code for obstacle in obstacles if obstacle]).describe(
-            f"workloads {names} must run on the same node {purpose}, but no suitable node "
-            f"({' or '.join(suitable[:5])}) can accept the task now"
+            f"services {names} must run on the same node {purpose}, but no suitable node "
+            f"({' or '.join(suitable[:5])}) can accept the container now"
         )
         return NodeChoice(wait_reason=wait)
     needed = _sum_requests(group.workloads)

@@ -165,11 +165,11 @@ def find_lost_image_volume(view: View, occupant: Occupant) -> str:
     record = stored.record
     if (record.id, record.node_id) == (volume_id, task.node_id):
         if switch := describe_switch_stop(record):
-            return f"the task's {switch}"
+            return f"the container's {switch}"
         if is_switching(record):
-            return f"the task's volume {name} is being {describe_restore_action(record)}"
+            return f"the container's volume {name} is being {describe_restore_action(record)}"
         move = find_blocking_move(record)
-        return f"the task's volume {name} is being moved to node {move.node_id}" if move is not None else ""
+        return f"the container's volume {name} is being moved to node {move.node_id}" if move is not None else ""
     if record.replaced_id == volume_id and not occupant.staying and occupant.absent_s is None:
         return ""  # The task keeps serving until its replacement on the other node is available.
     return f"its volume {name} was replaced"

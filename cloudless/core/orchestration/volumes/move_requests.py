@@ -62,7 +62,7 @@ def find_colocated_volumes(view: View, namespace: str, name: str) -> tuple[Store
         require_allowed(stored.record, VolumeRequest.MOVE)
     if stored is None and (drive := find_drive_volume(view, namespace, name)) is not None:
         raise Conflict(
-            f"volume {name} is on a network drive ({drive.location}), so its task can already run on any node"
+            f"volume {name} is on a network drive ({drive.location}), so its container can already run on any node"
         )
     if stored is None:
         raise NotFound(f"volume {name} does not exist", hint="run `cloudless volume list` to see all volumes")
@@ -196,7 +196,7 @@ def find_move_obstacle(view: View, namespace: str, volumes: Sequence[StoredVolum
             request = build_placement_request(record, template, f"{record.name}-{slot}", binding=binding)
             outcome = place_on(request, node_id, capacity)
             if isinstance(outcome, Unplaced):
-                workload_suffix = f" of workload {record.name}" if len(dependents) > 1 else ""
+                workload_suffix = f" of service {record.name}" if len(dependents) > 1 else ""
                 return f"cannot schedule replica {slot}{workload_suffix} on the target node: {outcome.diagnosis.text}"
     return ""
 
@@ -206,7 +206,7 @@ def _check_target_pool(view: View, info: NodeInfo) -> str:
         reason = info.unable.get(PROTECT_VOLUMES, "the agent has not reported this feature")
         return f"node {info.id} cannot {FEATURE_DESCRIPTIONS[PROTECT_VOLUMES]}: {reason}"
     if has_full_pool(view, info.id):
-        return f"the pool for protected volumes on node {info.id} is full"
+        return f"the volume pool on node {info.id} is full"
     return ""
 
 

@@ -18,8 +18,8 @@ def find_volume_blocker(request: PlacementRequest, old: Occupant, capacity: Free
     if location is None or node is None:
         return NO_WAIT
     if full_disk := describe_full_disk(node.records):
-        return WaitReason.NODE_CONDITION.describe(f"{full_disk} and stores the task's volume {location.volume}")
-    prefix = f"node {node.id} stores the task's volume {location.volume}, but the node"
+        return WaitReason.NODE_CONDITION.describe(f"{full_disk} and stores the container's volume {location.volume}")
+    prefix = f"node {node.id} stores the container's volume {location.volume}, but the node"
     if (obstacle := find_static_obstacle(request, node.records)) is not None:
         return OBSTACLE_REASONS[obstacle.code].describe(f"{prefix} {obstacle.singular}")
     lacks = request.requests.lacking(capacity.get_free_without(node, [old.task]))

@@ -157,7 +157,7 @@ def test_down_v_keeps_a_folder_and_names_its_path(coordinator, flags):
     mount = {"name": "c", "persistent": True, "claim": name, "folder": name}
     hold(coordinator, service("db", volumes=[mount]), volumes=[name])
     for _ in range(2):
-        assert f"kept the data in {name} (./data):" in run(coordinator, "compose", "-p", "shop", "down", *flags).stderr
+        assert "kept the data in ./data:" in run(coordinator, "compose", "-p", "shop", "down", *flags).stderr
     assert deleted(coordinator, rpc_catalog.DELETE_VOLUME) == []
 
 

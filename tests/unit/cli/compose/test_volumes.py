@@ -286,7 +286,7 @@ def test_the_prompt_names_the_cluster_the_namespace_and_the_size(compose, coordi
     compose(*UP)
     coordinator.answer(rpc_catalog.INSPECT_VOLUMES, inspect)
     prompt = compose(*command, stdin="n\n", code=130).stderr
-    assert all(part in prompt for part in (coordinator.address, "Namespace: shop", " MB"))
+    assert all(part in prompt for part in (coordinator.address, "Project:   shop", " MB"))
 
 
 def list_started(coordinator):

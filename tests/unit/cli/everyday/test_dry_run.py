@@ -40,7 +40,7 @@ def coordinator():
         ("node remove n1 -y", False, "would be removed, leaving this data on its disk: volume data"),
         ("node remove n1", True, "while its agent runs"),
         ("volume delete data -y", False, "would be moved to the trash on node n1"),
-        ("volume delete data", True, "in use by task db-a"),
+        ("volume delete data", True, "in use by container db-a"),
         ("volume delete data --node n2", True, "no data that matches"),
         ("volume move data --cancel", True, "cannot be combined with --cancel"),
         ("workload delete db --wait", False, "would be stopped and deleted"),

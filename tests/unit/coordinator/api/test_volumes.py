@@ -28,7 +28,7 @@ async def test_a_volume_outlives_its_workload_until_it_is_deleted():
         volumes = await begin(made)
         assert await see(volumes) == [(NAME, "IN_USE")]
         delete = pb.DeleteVolumeRequest(options=WriteOptions(request_id="once"), name=NAME)
-        with pytest.raises(Conflict, match="is in use by task"):
+        with pytest.raises(Conflict, match="is in use by container"):
             await volumes.DeleteVolume(pb.DeleteVolumeRequest(name=NAME), None)
         gone = await made.workloads.DeleteWorkload(workload_pb2.DeleteWorkloadRequest(name="web"), None)
         assert list(gone.kept_volumes) == [NAME]

@@ -291,6 +291,4 @@ async def test_a_release_whose_snapshot_fails_is_rolled_back_before_its_migratio
         await CLOCK.sleep(3 * SETTLE_S)
         assert (map_versions(shop), shop.list_statuses()) == ({"web": 1}, ROLLED_BACK)
         assert shop.started == (["migrate"] if job_version == 1 else [])  # The restored release contains version 1.
-        assert (
-            "migrate was not started: the undo snapshot of volume db has failed: no pool" in get_release(shop, 2).reason
-        )
+        assert "migrate was not started: the snapshot of volume db has failed: no pool" in get_release(shop, 2).reason

@@ -99,7 +99,7 @@ async def test_a_healthy_service_keeps_a_shared_folder_only_if_more_than_its_fil
             digest
         ] * 2
         notes = " ".join(get_release(shop, 2).auto_rollback.notes)
-        assert ("(./html) keeps its new files" in notes) == (digest == "typo")
+        assert ("./html keeps its new files" in notes) == (digest == "typo")
 
 
 @virtually

@@ -207,7 +207,7 @@ async def test_a_manifest_that_would_weaken_the_protection_causes_a_warning():
 
         assert list_warnings(replace(AUTO, interval_s=5)) == []
         assert list_warnings(None) == [
-            "volume web.data.0 stays protected until you run `cloudless volume unprotect web.data.0`"
+            "volume web.data.0 keeps its standby until you run `cloudless volume unprotect web.data.0`"
         ]
         (warning,) = list_warnings(MANUAL)
         assert "`cloudless volume protect web.data.0 --failover manual`" in warning

@@ -163,5 +163,5 @@ async def test_a_group_can_be_reverted_repeatedly_and_keeps_the_replaced_data(mo
 async def test_a_move_warns_about_the_snapshot_of_a_release_from_the_last_day():
     async with protected_cluster() as cluster:
         await release(cluster, "v1")
-        assert "undo snapshot from before app generation 1" in warn_about_move(cluster.volume, CLOCK.wall_ms())
+        assert "snapshot from before app generation 1" in warn_about_move(cluster.volume, CLOCK.wall_ms())
         assert warn_about_move(cluster.volume, CLOCK.wall_ms() + 86_400_000) == ""

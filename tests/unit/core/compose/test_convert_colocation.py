@@ -225,4 +225,4 @@ def test_the_host_gateway_does_not_pin_a_service_that_needs_several_nodes(conver
 def test_the_plan_does_not_promise_manual_failover_because_an_existing_volume_may_keep_auto(convert, failover, suffix):
     mount = {"type": "volume", "source": "data", "target": "/d", "x-cloudless": {"protect": {"failover": failover}}}
     reason = convert({"db": mounting(mount)}, ["data"]).conversion.placement_reasons["db"]
-    assert reason.endswith(f"is protected by an asynchronous standby{suffix}")
+    assert reason.endswith(f"has an asynchronous standby{suffix}")

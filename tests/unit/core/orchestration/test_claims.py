@@ -102,7 +102,7 @@ def test_a_renamed_workload_has_the_data_when_the_old_one_has_ended():
     old = project.only()
     project.put(deleted_at_ms=project.now_ms)
     project.add("site", claim("a"))
-    assert f"task {old.id} of a deleted workload" in project.plan()
+    assert f"container {old.id} of a deleted service" in project.plan()
     project.cluster.report(old.id, TaskState.STOPPED)
     project.go_on()
     assert project.only().desired.volume_ids == old.desired.volume_ids

@@ -43,7 +43,7 @@ def test_the_next_task_starts_elsewhere_when_stop_after_has_surely_ended_the_las
     plan = stage.decide()
     assert not plan.changes
     assert "has stopped using volume web.data.0" in text_of(plan)
-    assert "waiting 1 s to ensure that task" in text_of(plan)
+    assert "waiting 1 s to ensure that container" in text_of(plan)
     assert 0 < plan.next_deadline_s <= 1
     silence(stage, old.desired.node_id, SURELY_S)
     stage.plan()
@@ -99,7 +99,7 @@ def test_without_stop_after_only_a_user_can_let_the_next_task_start():
     silence(stage, old.desired.node_id, 1e9)
     plan = stage.decide()
     assert not plan.changes
-    assert "`cloudless volume release web.data.0` so that a new task can start" in text_of(plan)
+    assert "`cloudless volume release web.data.0` so that a new container can start" in text_of(plan)
     assert order_release(stage)
     stage.plan()
     new = stage.only()
@@ -218,7 +218,7 @@ def test_the_list_has_it_and_nothing_of_it_is_deleted():
     with pytest.raises(Conflict, match="network drive"):
         delete(stage.cluster.machine, "default", "web.data.0", 1)
     stage.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
-    with pytest.raises(Conflict, match="its task can already run on any node"):
+    with pytest.raises(Conflict, match="its container can already run on any node"):
         plan_volume_move(stage.cluster.machine, "default", "web.data.0", "n1", "o", stage.now_ms, {})
     stage.cluster.report(task.id, TaskState.FAILED)
     assert list_volumes(stage.cluster.machine)[0].state == "FREE"

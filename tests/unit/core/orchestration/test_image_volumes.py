@@ -87,7 +87,7 @@ def test_an_update_waits_while_the_node_is_cordoned():
     stage.change("v2")
     plan = stage.go_on()
     assert stage.versions() == {"v1": 1}
-    assert any(f"node {node} stores the task's volume {NAME}, but the node" in line for line in plan.waiting)
+    assert any(f"node {node} stores the container's volume {NAME}, but the node" in line for line in plan.waiting)
 
 
 def test_without_files_the_task_leaves_a_lost_node_and_the_data_remains_as_a_copy():

@@ -127,7 +127,7 @@ def test_a_new_replica_waits_until_memory_pressure_clears():
 @pytest.mark.parametrize(
     ("nodes", "spec", "suffix"),
     [
-        (3, WITH_VOLUME, " and stores the task's volume web.data.0"),
+        (3, WITH_VOLUME, " and stores the container's volume web.data.0"),
         (1, RECREATE, ", and no other node fits"),
         (1, STOP_FIRST, ", and no other node fits"),
         (1, PER_NODE, ""),

@@ -93,7 +93,9 @@ def test_the_old_task_stays_while_its_node_would_not_take_the_next() -> None:
     stage.change("v2")
     plan = stage.go_on()
     assert stage.only().id == old.id
-    assert f"node {old.desired.node_id} stores the task's volume web.data.0, but the node is cordoned" in text_of(plan)
+    assert f"node {old.desired.node_id} stores the container's volume web.data.0, but the node is cordoned" in text_of(
+        plan
+    )
     stage.cluster.set_node_spec(old.desired.node_id)
     stage.go_on()
     assert stage.only().desired.spec.command[-1] == "v2"

@@ -190,8 +190,8 @@ def test_a_folder_is_assessed_like_a_named_volume_and_shown_with_its_path():
     folder = replace(DATA, claim="dir-db-ac4780", folder="dir-db-ac4780")
     project = Project().add_database(volumes=(folder,))
     summary = project.summarize()
-    assert any(line.startswith("volume dir-db-ac4780 (./db) is lost") for line in summary.failures[1].details)
-    assert "these volumes have no scheduled backups: dir-db-ac4780 (./db)" in summary.unprotected
+    assert any(line.startswith("volume ./db is lost") for line in summary.failures[1].details)
+    assert "these volumes have no scheduled backups: ./db" in summary.unprotected
     assert not any("neither replicated nor backed up" in gap for gap in summary.unprotected)
 
 

@@ -4,17 +4,17 @@ import pytest
 
 from cloudless.core.monitoring.problems.catalog import build_problem
 from cloudless.core.text.folder_names import (
-    add_folder_paths,
     describe_volume_name,
     find_folder_path,
     list_folder_names,
+    replace_folder_names,
     split_path_argument,
 )
 
 
 def test_names_of_earlier_releases_show_their_paths():
-    assert describe_volume_name("dir-db-ac4780") == "dir-db-ac4780 (./db)"
-    assert describe_volume_name("moved/dir-pgdata-df5fb1") == "moved/dir-pgdata-df5fb1 (./pgdata)"
+    assert describe_volume_name("dir-db-ac4780") == "./db"
+    assert describe_volume_name("moved/dir-pgdata-df5fb1") == "moved/./pgdata"
 
 
 @pytest.mark.parametrize(
@@ -56,21 +56,24 @@ def test_only_an_explicit_path_is_a_path_argument(text, expected):
 @pytest.mark.parametrize(
     ("message", "expected"),
     [
-        ("volume DB is lost; restore DB.", "volume DB (./db) is lost; restore DB."),
-        ("run `cloudless volume get DB` for wiki/DB, now", "run `cloudless volume get DB` for wiki/DB (./db), now"),
-        ("./db2 is not in DB.", "./db2 is not in DB (./db)."),
-        ("  cloudless volume export wiki/DB --id 1", None),
+        ("volume DB is lost; restore DB.", "volume ./db is lost; restore ./db."),
+        ("run `cloudless volume get DB` for wiki/DB, now", "run `cloudless volume get DB` for wiki/./db, now"),
+        ("./db2 is not in DB.", "./db2 is not in ./db."),
+        ("  cloudless volume export wiki/DB --id 1", "  cloudless volume export wiki/./db --id 1"),
+        ("run `cloudless backup run wiki/DB`", "run `cloudless backup run wiki/./db`"),
+        ("run `cloudless folder push wiki/DB db`", None),
+        ("specify `wiki/DB`", None),
         ("./db is stored in volume DB", None),
         ("volume DB (./db) is lost", None),
         ("cannot read /var/lib/DB or DB/file", None),
     ],
 )
-def test_a_message_gets_the_path_once_and_keeps_its_commands(message, expected):
+def test_a_message_shows_paths_and_its_commands_still_work(message, expected):
     message, expected = (text.replace("DB", "dir-db-ac4780") for text in (message, expected or message))
-    assert add_folder_paths(message) == expected
+    assert replace_folder_names(message) == expected
 
 
 def test_a_problem_shows_the_path_and_keeps_the_name_in_its_fields():
     name = "wiki/dir-db-ac4780"
     problem = build_problem("backup-failed", name, f"volume {name} failed", "", severity="error", volumes=[name])
-    assert (problem.message, problem.volumes) == (f"volume {name} (./db) failed", (name,))
+    assert (problem.message, problem.volumes) == ("volume wiki/./db failed", (name,))

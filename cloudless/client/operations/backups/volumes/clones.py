@@ -10,6 +10,7 @@ from cloudless.client.transport.rpc_catalog import CLONE_VOLUME
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.text.backup_labels import format_backup_time
 from cloudless.core.text.durations import format_age
+from cloudless.core.text.folder_names import replace_folder_names
 from cloudless.core.text.qualified_names import qualified
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
@@ -55,4 +56,6 @@ def describe_clone(volume: PersistentVolume) -> str:
     origin = f"{'the standby' if source.standby_of else 'a backup'} of {qualified(source.namespace, source.volume)}"
     age = format_age(source.captured_at_ms, int(time.time() * 1000))
     data = f"data from {age} ago ({format_backup_time(source.captured_at_ms)})"
-    return f"volume {volume.name} was cloned on node {volume.restore.node_id} from {origin}, with {data}"
+    return replace_folder_names(
+        f"volume {volume.name} was cloned on node {volume.restore.node_id} from {origin}, with {data}"
+    )

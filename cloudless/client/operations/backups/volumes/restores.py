@@ -66,7 +66,7 @@ def wait_undone(client: Client, namespace: str, name: str, order: str, timeout_s
         restored = [volume for volume in list_volumes(client, namespace) if volume.restore.order == order]
         volumes = _select_undone(name, restored)
         is_done = all(volume.restore.phase == RESTORE_PHASE_UNDONE for volume in volumes)
-        return is_done, volumes, "" if is_done else report_transfer("stopping the tasks", 0, 0)
+        return is_done, volumes, "" if is_done else report_transfer("stopping the containers", 0, 0)
 
     with report_step(f"undo of the restore of volume {name}"):
         return wait_for(poll, timeout_s, f"undone: the restore of volume {name}")

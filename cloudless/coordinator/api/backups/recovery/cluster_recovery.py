@@ -277,12 +277,12 @@ class ClusterRecovery:
                 deadline_s = clock.monotonic_s() + START_TIMEOUT_S
             if not (starting := outcomes.list_starting_workloads(self._access.view, clock.wall_ms())):
                 return
-            await self._wait(f"waiting for workloads to become ready: {join_names(starting)}")
+            await self._wait(f"waiting for services to become ready: {join_names(starting)}")
 
     def _plan_start(self, view: View) -> Change | None:
         if not self._cluster.recovering:
             return None
-        message = f"the cluster was restored from backup target {self._cluster.restored_from}; starting its workloads"
+        message = f"the cluster was restored from backup target {self._cluster.restored_from}; starting its services"
         return Change(
             puts=(
                 PutRecord(keys.CLUSTER, replace(self._cluster, recovering=False)),

@@ -30,11 +30,9 @@ class CloneHandler:
         source_namespace, name = parse_volume_ref(request)
         namespace = request.new_namespace or source_namespace
         if not (NAME_PATTERN.fullmatch(namespace) and is_valid_name(request.new_name)):
-            raise InvalidSpec(
-                [FieldViolation("target", "its namespace and name may contain only a-z, 0-9, '-' and '.'")]
-            )
+            raise InvalidSpec([FieldViolation("target", "its project and name may contain only a-z, 0-9, '-' and '.'")])
         if not may_see(namespace):
-            raise Denied(f"user {current_actor()} has no access to namespace {namespace}")
+            raise Denied(f"user {current_actor()} has no access to project {namespace}")
         order = CloneOrder(
             id=self._access.ids.new(),
             source_namespace=source_namespace,

@@ -186,7 +186,7 @@ class PolicyHandlers:
 def require_valid_names(namespace: str, volume: str | None) -> None:
     problems = []
     if not NAME_PATTERN.fullmatch(namespace):
-        problems.append(FieldViolation("namespace", "must be the name of a namespace"))
+        problems.append(FieldViolation("namespace", "must be the name of a project"))
     if volume is not None and not is_valid_name(volume):
         problems.append(FieldViolation("volume", "must be a name from `cloudless volume list`, such as shop/db-data"))
     if problems:

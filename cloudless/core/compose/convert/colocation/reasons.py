@@ -39,7 +39,7 @@ def _list_reasons(draft: ManifestDraft, group: ServiceGroup | None, facts: Deplo
         yield f"stays with volume {_abbreviate([find_folder_path(name) or name for name in volumes])}"
     if modes := {str(mount["protect"]["failover"]).lower() for mount in mounts if "protect" in mount}:
         # A volume that already has automatic failover keeps it, so `manual` in the file does not determine the mode.
-        yield f"is protected by an asynchronous standby{' with automatic failover' if 'auto' in modes else ''}"
+        yield f"has an asynchronous standby{' with automatic failover' if 'auto' in modes else ''}"
     if group is not None:
         others = [service for service in group.services[: _NAMES_MAX + 1] if service != draft.service.key]
         listed = _abbreviate(others, count=len(group.services) - 1)

@@ -143,7 +143,7 @@ async def test_enable_keeps_other_settings_and_lists_uncovered_data(tmp_path):
         assert (response.policy.keep_daily, response.policy.schedule) == (0, "@hourly")
         assert [entry.subject for entry in response.uncovered] == [
             "volume wal",
-            "bind mount /srv/uploads of workload db",
+            "bind mount /srv/uploads of service db",
         ]
         assert [volume.name for volume in (await rig.call("DisableVolumeBackups")).still_enabled] == ["data"]
 
@@ -241,7 +241,7 @@ async def test_commands_never_run_with_more_privileges_than_their_author_has(tmp
         with pytest.raises(errors.Denied):
             await rig.enable(check_command=command)
         await rig.settle()
-        assert "privileged workload" in rig.problems["failed"].message
+        assert "privileged service" in rig.problems["failed"].message
         assert not rig.agents.backups
         act_as(Role.ADMIN)
         with pytest.raises(errors.Denied):  # this request would also authorize the operator's dump command

@@ -34,7 +34,7 @@ async def test_a_large_database_does_not_get_a_preset_that_cannot_work(tmp_path)
 @virtually
 async def test_a_stopped_service_gets_its_preset_and_a_warning(tmp_path, fields):
     async with method_rig(tmp_path, MARIADB) as rig:
-        rig.preset_result = {"error": "no running task mounts volume data"}
+        rig.preset_result = {"error": "no running container mounts volume data"}
         (warning,) = (await rig.enable(**fields)).warnings
         assert (get_policy(rig).method, "could not be tested" in warning) == ("mysql", True)
 

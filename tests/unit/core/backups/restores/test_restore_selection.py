@@ -96,6 +96,6 @@ def test_a_repeated_command_has_one_effect_after_a_skipped_and_an_interrupted_ba
 
 def test_a_misspelled_name_is_not_reported_as_a_missing_backup(stage):
     for select in (select_newest, lambda *volume: select_by_id(*volume, "a1"), request_verification):
-        with pytest.raises(NotFound, match="volume typo does not exist in namespace default") as caught:
+        with pytest.raises(NotFound, match="volume typo does not exist in project default") as caught:
             select(stage.cluster.machine, "default", "typo")
         assert caught.value.hint == f"these volumes have backups: {NAME}"

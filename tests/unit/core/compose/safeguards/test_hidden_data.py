@@ -52,7 +52,7 @@ def find(facts, *files):
 @pytest.mark.parametrize(("source", "volume"), [("./uploads", UPLOADS), ("data", "data")])
 def test_another_source_gets_the_commands_that_copy_the_data(edit, source, volume):
     (risk,) = find(edit(["./db:/x"], [f"{source}:/x"]), f"{DB}:.")
-    assert risk.problem == f"service web would start without the data at /x, which is in volume {DB} (./db)"
+    assert risk.problem == "service web would start without the data at /x, which is in volume ./db"
     assert risk.remedy.endswith(
         f"`cloudless compose -p shop stop web && cloudless volume export shop/{DB} -f - | "
         f"cloudless volume import shop/{volume} -f -`"
@@ -77,7 +77,7 @@ def test_a_removed_mount_is_a_risk_unless_it_is_known_to_be_empty(edit, before, 
 
 def test_a_moved_target_is_a_risk_unless_a_new_setting_names_it(edit):
     (risk,) = find(edit(["./db:/x"], ["./db:/y"]), f"{DB}:.")
-    assert risk.problem.endswith("(./db) at /y instead of /x")
+    assert risk.problem.endswith("./db at /y instead of /x")
     assert find(edit(["./db:/x"], {"web": {"volumes": ["./db:/y"], "environment": ["DIR=/y"]}}), f"{DB}:.") == []
 
 

@@ -69,9 +69,9 @@ def get_remedy(cluster, *measurement):
             Usage.VOLUME,
             "current",
             30_000_000,
-            f"volume shop/{FOLDER} (./data) has grown by 1.8 GB per minute to 5.0 GB",
+            "volume shop/./data has grown by 1.8 GB per minute to 5.0 GB",
         ),
-        (Usage.VOLUME, "earlier", 0, f"the largest item is an earlier copy of volume shop/{FOLDER} (./data) (5.0 GB)"),
+        (Usage.VOLUME, "earlier", 0, "the largest item is an earlier copy of volume shop/./data (5.0 GB)"),
         (Usage.CONTAINER, "shop/web", 200_000, "the container of shop/web has grown by 720.0 MB per hour to 5.0 GB"),
         (Usage.DOCKER_IMAGES, "/var/lib/docker", 0, "the largest item is Docker's image store (5.0 GB)"),
         (Usage.RESTORE_POINTS, "", 0, "the largest item is the data of restore points (5.0 GB)"),
@@ -122,7 +122,7 @@ def test_an_unused_volume_is_named_and_deleted_as_a_whole():
     item = describe_item(cluster.machine, cluster.machine.nodes["h1"], Measurement(Usage.VOLUME, "current", GB), 0)
     assert (item.kind, item.remedy) == ("volume", f"cloudless volume delete shop/{FOLDER}")
     assert item.caution == "unused, but this may be the only copy of its data"
-    assert DISK_USAGE.columns[2].cell(item) == f"shop/{FOLDER} (./data)"
+    assert DISK_USAGE.columns[2].cell(item) == "shop/./data"
 
 
 @pytest.mark.parametrize(("database", "command"), [("MariaDB", ("start",)), ("", ("mariadbd",))])

@@ -148,7 +148,7 @@ def test_a_newer_copy_is_a_problem_once_it_blocks_a_task(shop):
 def test_volumes_on_different_nodes_are_a_problem_immediately(shop):
     shop.add("files", on="h2", volumes=(claim("files"),))
     shop.add("report", volumes=(claim("db-data"), claim("files")))
-    assert "but the task needs both" in shop.problems()["workload-waiting/shop/report"].message
+    assert "but the container needs both" in shop.problems()["workload-waiting/shop/report"].message
 
 
 def test_a_claim_whose_only_suitable_node_is_cordoned_is_a_problem_immediately(shop):
