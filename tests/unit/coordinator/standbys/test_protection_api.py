@@ -184,7 +184,7 @@ async def test_a_manifest_adds_protection_but_only_commands_weaken_it():
         await cluster.wait_for_task("n1")
         tasks = cluster.cluster.wanted()
         for method, fields in (("UnprotectVolume", {}), ("ProtectVolume", {"failover": "FAILOVER_MODE_MANUAL"})):
-            with pytest.raises(Conflict, match="workload web declares it"):
+            with pytest.raises(Conflict, match="service web declares it"):
                 await api.call(method, "web.log.0", **fields)
         for mount in (DATA, DATA | {"protect": {"interval": "5m"}}):
             await cluster.apply("v1", volumes=[mount, LOG])

@@ -54,7 +54,7 @@ def test_a_claim_waits_for_the_only_node_that_suits_all():
     project.add("db", claim("a"))
     project.add("app", claim("a"), on="n1")
     project.silence("n1")
-    assert "workloads app, db must run on the same node to share volume " in (text := project.go_on())
+    assert "services app, db must run on the same node to share volume " in (text := project.go_on())
     assert "no suitable node (n1) can accept" in text
     project.return_of("n1")
     project.go_on()
@@ -120,7 +120,7 @@ def test_a_group_moves_as_one_and_only_where_all_can_run(name):
     for node_id in ("n0", "n1"):
         project.hold(node_id, capabilities=(*machine.nodes[node_id].info.capabilities, MOVE_VOLUMES))
     project.cluster.put(keys.CLUSTER, ClusterRecord(id="c", feature_level="0.15"))
-    with pytest.raises(Conflict, match="replica 0 of workload app"):
+    with pytest.raises(Conflict, match="replica 0 of service app"):
         plan_volume_move(machine, "default", name, "n1", "order", project.now_ms, {})
 
 
