@@ -30,7 +30,6 @@ ALLOWED = {
     "client/compose/run.py": "the path of a manifest field",
     "cli/commands/workload/command_group.py": "prints the first line separately",
     "client/compose/writable_folders/kept_files.py": "shows a folder's local path, and suggests commands for its files",
-    "core/text/folder_names.py": "replaces a generated name with its path for display",
     "client/operations/node_drain.py": "omits repeated progress lines",
     "coordinator/controllers/autopilot.py": "shortens an error of etcd for display",
 }

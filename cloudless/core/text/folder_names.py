@@ -20,7 +20,7 @@ SPELLINGS_MAX = 5_000
 """The number of spellings to test for one name. A search that fails then takes 5 to 30 ms."""
 _NAME = re.compile(r"(dir|file)-(?:([a-z0-9-]+)-)?([0-9a-f]{6})")
 _COMMAND_OR_NAME = re.compile(rf"`[^`]*`|cloudless .*|(?<![^\s(])(?:[a-z0-9-]+/)?{_NAME.pattern}(?=[,;:.)]?(?:\s|$))")
-_VOLUME_ARGUMENT = re.compile(rf"(cloudless (?:volume|backup) [a-z]+ )([a-z0-9-]+/{_NAME.pattern})(?=[\s`]|$)")
+_VOLUME_ARGUMENTS = re.compile(r"(cloudless (?:volume|backup) [a-z]+)((?: [a-z0-9-]+/[a-z0-9.-]+)+)(?=[\s`]|$)")
 _PATH_ARGUMENT = re.compile(r"(?:([a-z0-9][a-z0-9.-]*)/)??((?:\.\.?|~)(?:/.*)?)", re.DOTALL)
 _STARTS = ("", "../", ".", "~/", "~/.", "../../", "_")
 _SEPARATORS = ("/", "-", "_", ".", "/.", " ")
@@ -75,7 +75,7 @@ def replace_folder_names(message: str) -> str:
     A name stays if the message also has its path, because the message then relates the two.
     """
     described = _COMMAND_OR_NAME.sub(_replace_mention, message)
-    return _VOLUME_ARGUMENT.sub(_replace_argument, described)
+    return _VOLUME_ARGUMENTS.sub(_replace_arguments, described)
 
 
 def _replace_mention(match: re.Match[str]) -> str:
@@ -86,8 +86,9 @@ def _replace_mention(match: re.Match[str]) -> str:
     return describe_volume_name(match[0])
 
 
-def _replace_argument(match: re.Match[str]) -> str:
-    return match[1] + shlex.quote(describe_volume_name(match[2]))
+def _replace_arguments(match: re.Match[str]) -> str:
+    arguments = shlex.join(map(describe_volume_name, match[2].split()))
+    return f"{match[1]} {arguments}"
 
 
 def _list_spellings(words: str) -> Iterator[str]:

@@ -101,9 +101,8 @@ def test_a_matching_boot_id_alone_does_not_allow_bind_mounts(compose, coordinato
 
 def test_bind_mounts_are_rejected_while_a_volume_contains_a_copy(compose, cluster, folder):
     compose("up", "-d")
-    (volume,) = cluster.volume_names()
     compose("down")
-    assert f"volume delete shop/{volume}" in compose("up", "-d", "--bind-mounts", "--yes", code=5).stderr
+    assert "volume delete shop/./inbox" in compose("up", "-d", "--bind-mounts", "--yes", code=5).stderr
     cluster.volumes.clear()
     compose("up", "-d", "--bind-mounts")
     assert list_host_paths(cluster) == list_bound_paths(folder)
@@ -175,7 +174,7 @@ def test_after_a_rollback_to_bind_mounts_the_older_copy_needs_a_confirmation(
     if is_removed:
         compose("down")
     done = compose("up", "-d", *(() if is_switch_recorded else ("--no-bind-mounts",)), code=5)
-    assert "would use the older data in volume dir-inbox" in done.stderr
+    assert "would use the older data in volume ./inbox" in done.stderr
     compose("up", "-d", "--no-bind-mounts", "--accept=detached-data")
     compose("down")
     assert "older data" not in compose("up", "-d").stderr

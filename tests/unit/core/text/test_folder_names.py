@@ -62,6 +62,7 @@ def test_only_an_explicit_path_is_a_path_argument(text, expected):
         ("  cloudless volume export wiki/DB --id 1", "  cloudless volume export wiki/./db --id 1"),
         ("run `cloudless backup run wiki/DB`", "run `cloudless backup run wiki/./db`"),
         ("run `cloudless folder push wiki/DB db`", None),
+        ("cloudless volume delete wiki/db wiki/DB", "cloudless volume delete wiki/db wiki/./db"),
         ("specify `wiki/DB`", None),
         ("./db is stored in volume DB", None),
         ("volume DB (./db) is lost", None),

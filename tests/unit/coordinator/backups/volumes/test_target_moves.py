@@ -63,7 +63,7 @@ async def test_a_complete_copy_keeps_the_history_and_receives_the_next_backup(tm
 @pytest.mark.parametrize("command", ["move", "add"])
 @pytest.mark.parametrize(
     ("fault", "message"),
-    [("stale", "lacks 1 of 2 snapshots"), ("data", "incomplete data files"), ("lock", "has a copied lock")],
+    [("stale", "lacks 1 of 2 backups"), ("data", "incomplete data files"), ("lock", "has a copied lock")],
 )
 @virtually
 async def test_an_incomplete_copy_changes_nothing(tmp_path, command, fault, message):
