@@ -88,7 +88,7 @@ def check_snapshot(version: Version, written_by: Version) -> None:
     """Raise EtcdRefused if a snapshot was written by a newer minor version of etcd than `version`."""
     if is_minor_downgrade(written_by, version):
         raise EtcdRefused(
-            f"etcd {version} cannot read a snapshot that was written by etcd {written_by}",
+            f"etcd {version} cannot read data that was written by etcd {written_by}",
             hint=f"set CLOUDLESS_ETCD_BIN to etcd {written_by.major}.{written_by.minor} or newer",
         )
 

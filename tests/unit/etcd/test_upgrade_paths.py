@@ -55,7 +55,7 @@ def test_data_that_no_etcd_ran_on_take_any() -> None:
 def test_a_snapshot_needs_its_minor_version_or_a_newer_one() -> None:
     check_snapshot(Version(3, 5, 16), Version(3, 5, 33))
     check_snapshot(Version(3, 6, 14), Version(3, 5, 33))
-    with pytest.raises(EtcdRefused, match=r"3\.5\.33 cannot read a snapshot that was written by etcd 3\.6\.14"):
+    with pytest.raises(EtcdRefused, match=r"3\.5\.33 cannot read data that was written by etcd 3\.6\.14"):
         check_snapshot(Version(3, 5, 33), Version(3, 6, 14))
 
 

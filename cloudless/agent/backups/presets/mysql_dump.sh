@@ -42,7 +42,7 @@ log_in() {
     *'ERROR 1044'* | *'ERROR 1045'* | *'ERROR 1142'* | *'ERROR 1698'*) ;;
     *) fail "cannot log in to the database, which may still be starting ($errors)" ;;
   esac
-  reject "cannot log in to the database ($errors); set MYSQL_ROOT_PASSWORD in the workload to the current root password"
+  reject "cannot log in to the database ($errors); set MYSQL_ROOT_PASSWORD in the service to the current root password"
 }
 
 require_volume() {
@@ -64,7 +64,7 @@ require_complete_dump() {
   done
   stored=$(printf '%s\n' */ | grep -cvE '^(#.*|mysql|sys|performance_schema|lost\+found)/$') || :
   [ -n "$is_admin" ] || [ "$stored" -le "$(printf %s "$databases" | grep -c '')" ] ||
-    reject "user $user cannot read all databases; set MYSQL_ROOT_PASSWORD in the workload to the current root password"
+    reject "user $user cannot read all databases; set MYSQL_ROOT_PASSWORD in the service to the current root password"
 }
 
 describe_server() {

@@ -53,5 +53,5 @@ log_in() {
   if try_passwords; then return; fi
   case $errors in *'too many clients'* | *'connection slots'*) fail "cannot log in to PostgreSQL ($errors)" ;; esac
   reject "cannot log in to PostgreSQL as a superuser ($errors); set POSTGRES_USER and POSTGRES_PASSWORD in the" \
-    "workload, or POSTGRESQL_POSTGRES_PASSWORD for Bitnami's image"
+    "service, or POSTGRESQL_POSTGRES_PASSWORD for Bitnami's image"
 }
