@@ -49,8 +49,8 @@ def up(dry_run: bool, **params: Any) -> None:
 def plan(exit_code: bool, **params: Any) -> None:
     """Show the changes that `up` would make, and the node of each service.
 
-    This command builds and changes nothing, so deployed services with a `build` key are reported as "may change" unless
-    you add --no-build.
+    This command changes nothing and builds no image, so deployed services with a `build` key are reported as "may
+    change" unless you add --no-build.
     """
     if exit_code:
         click.get_current_context().invoke(deploy.plan, **params)
