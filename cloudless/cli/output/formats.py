@@ -56,6 +56,7 @@ _STYLES = {
     "unavailable": "red",
     "OFFLINE": "red",
     "FAILED": "red",
+    "FAILING": "red",
     "ERROR": "red",
     "down": "red",
     "LOST": "red",

@@ -50,6 +50,7 @@ class Route:
         workload: The name of the workload that declares the route.
         state: `READY`, or the first missing prerequisite: `NO_PROXY`, `NO_CERTIFICATE`, `NO_TASK` or
             `NO_AUTH_SERVICE`. A route in maintenance has the state `MAINTENANCE` instead of `READY` or `NO_TASK`.
+            `FAILING` replaces `READY` while the requests keep failing.
         traffic: The recent requests, or None if they are unknown.
     """
 

@@ -663,7 +663,8 @@ class IngressRoute(_message.Message):
     certificate_state: _builtins.str
     state: _builtins.str
     """READY, or the first missing prerequisite: NO_PROXY, NO_CERTIFICATE, NO_TASK or NO_AUTH_SERVICE. A route in
-    maintenance has the state MAINTENANCE instead of READY or NO_TASK.
+    maintenance has the state MAINTENANCE instead of READY or NO_TASK. FAILING replaces READY while the
+    requests keep failing.
     """
     auth_service: _builtins.str
     """The name of the service that authenticates requests, as NAMESPACE/NAME."""

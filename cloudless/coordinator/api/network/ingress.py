@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Any
 from urllib.parse import unquote
 
@@ -15,6 +15,7 @@ from cloudless.coordinator.api.state_access import StateAccess, paginate
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.cluster.seeds.addresses import is_ip
 from cloudless.core.monitoring.cluster_problem import CRITICAL
+from cloudless.core.monitoring.problems.routes.route_facts import RouteFacts
 from cloudless.core.monitoring.problems.routes.route_problems import find_route_problems
 from cloudless.core.network.certificates.status import (
     CertificateStatus,
@@ -52,6 +53,8 @@ from cloudless.rpc import codec
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import objects_pb2
 
+_BACKEND_FAILURES = ("route-failing", "route-port-closed")
+
 
 class IngressHandlers:
     """Handle the ListRoutes and ExplainRoute RPCs.
@@ -83,7 +86,8 @@ class IngressHandlers:
         now_ms = self._access.clock.wall_ms()
         certificates = {status.host: status for status in list_certificate_statuses(view, now_ms)}
         routes = [routes_by_url[name] for name in page]
-        messages = [to_route_message(view, route, nodes, certificates.get(route.host)) for route in routes]
+        failing = _list_failing_routes(view, routes, now_ms)
+        messages = [to_route_message(view, route, nodes, certificates.get(route.host), failing) for route in routes]
         response = pb.ListRoutesResponse(header=self._access.header(), routes=messages, next_token=token)
         if request.traffic:
             add_traffic(response, routes, await self._collect_routes(view, build_query(routes, now_ms)))
@@ -111,10 +115,11 @@ class IngressHandlers:
             *await check_task_ports(view, routes, self._try_port),
             *_check_responses(view, routes, nodes, now_ms),
         ]
+        failing = _list_failing_routes(view, routes, now_ms)
         return pb.ExplainRouteResponse(
             header=self._access.header(),
             host=host,
-            routes=[to_route_message(view, host_path, nodes, certificate) for host_path in routes],
+            routes=[to_route_message(view, host_path, nodes, certificate, failing) for host_path in routes],
             proxies=[_to_proxy(node) for node in nodes if node.proxy],
             checks=[
                 pb.RouteCheck(subject=check.subject, verdict=check.verdict.value, text=check.text, hint=check.hint)
@@ -140,6 +145,16 @@ def _check_responses(
         if problem.kind == "route-failing" and not urls.isdisjoint(problem.routes):
             verdict = Verdict.PROBLEM if problem.severity == CRITICAL else Verdict.WARNING
             yield Check("requests", verdict, problem.message, problem.fix)
+
+
+def _list_failing_routes(view: View, routes: Sequence[HostPath], now_ms: int) -> set[tuple[str, str]]:
+    """Return the host and path of each route whose requests fail, for example because a database is down."""
+    namespaces = {route.workload.namespace for route in routes}
+    problems = find_route_problems(view, (), now_ms, namespaces.__contains__)
+    outages = (problem for problem in problems if problem.kind in _BACKEND_FAILURES and problem.severity == CRITICAL)
+    urls = {url for problem in outages for url in problem.routes}
+    proxies = RouteFacts(view, (), now_ms).proxy_nodes
+    return {(route.host, route.path) for route in routes if build_url(route, proxies) in urls}
 
 
 def _parse_url(text: str) -> tuple[str, str]:
@@ -174,7 +189,11 @@ def _get_routes(view: View, host: str, path: str) -> list[HostPath]:
 
 
 def to_route_message(
-    view: View, host_path: HostPath, nodes: Sequence[NetworkNode], certificate: CertificateStatus | None
+    view: View,
+    host_path: HostPath,
+    nodes: Sequence[NetworkNode],
+    certificate: CertificateStatus | None,
+    failing: Container[tuple[str, str]] = (),
 ) -> pb.IngressRoute:
     route = host_path.route
     ready = count_ready(view, host_path.workload, route.port)
@@ -185,6 +204,7 @@ def to_route_message(
         "NO_TASK": not ready and not route.redirect and switch is None,
         "NO_AUTH_SERVICE": find_auth_outage(view, host_path) is not None,
         "MAINTENANCE": switch is not None,
+        "FAILING": (host_path.host, host_path.path) in failing,
     }
     auth = route.forward_auth and parse_auth_address(route.forward_auth, host_path.workload.namespace)
     return pb.IngressRoute(
