@@ -25,7 +25,9 @@ from tests.integration.cluster import LocalCluster
 LOOP = (Need.ROOT, Need.LOOP)
 VICTIM = "agent-2"
 DISK_MB = 200
-DISK_FULL = "the disk that contains .* is almost full: [0-9]+Mi is free, but at least 6[4-8]Mi must remain free"
+DISK_FULL = (
+    r"the disk that contains .* is almost full: [\d.]+ M?B is free, but at least (6[7-9]|7[01])\.\d MB must remain free"
+)
 LOOKED_ON_S = 6.0
 """Longer than several back-offs and looks of the agent."""
 POLICY = {"lostAfter": "60s", "restartPolicy": {"policy": "ALWAYS", "maxRetries": 0, "backoff": "0.2s"}}

@@ -47,7 +47,7 @@ def test_releases_continue_after_one_advised_command(shell):
         deploy(number)
     shell.cluster.until(lambda: count_loaded() == 2, "Docker has only the running and the previous release", 60)
 
-    (command,) = re.findall(r"run `(cloudless image prune[^`]*)` to free 24Mi", deploy(5, code=3).stderr)
+    (command,) = re.findall(r"run `(cloudless image prune[^`]*)` to free 2[56]\.\d MB", deploy(5, code=3).stderr)
     assert command == "cloudless image prune --keep-releases 2 -n releases"
     assert shell.compose("exec", "web", "cat", "/number").stdout == "4"
     shell.paste(f"{command} --yes")

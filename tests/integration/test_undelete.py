@@ -120,7 +120,7 @@ def test_a_node_that_is_short_of_space_purges_and_records_an_event(cluster, tmp_
             events = cluster.call(rpc_catalog.LIST_EVENTS, ListEventsRequest(subject=f"volume/default/{NAME}")).events
             return next((event for event in events if event.kind == "VolumePurged"), None)
 
-        assert "Mi of free space" in cluster.until(find_event, "the purge is recorded").message
+        assert "B of free space" in cluster.until(find_event, "the purge is recorded").message
         cluster.until(lambda: not directory.exists(), "the data are removed")
         with pytest.raises(NotFound, match="purged the data before the end of the retention period"):
             ledger.undelete()

@@ -5,7 +5,6 @@ import gzip
 import hashlib
 import io
 import json
-import math
 import tarfile
 import time
 from contextlib import closing
@@ -22,6 +21,7 @@ from cloudless.adapters.docker.images.stored_layer import StoredLayer
 from cloudless.agent.state.artifacts import GRACE_S, ArtifactStore
 from cloudless.client.operations.artifacts.docker_save import read_archive
 from cloudless.core.model import ImagePullPolicy
+from cloudless.core.text.quantities import format_size
 from cloudless.errors import ImageMissing, NoSpace, TemporaryError
 from tests.docker_engine import IMAGE, image_layer
 from tests.unit.agent.artifacts_fixtures import give
@@ -116,7 +116,7 @@ async def test_an_image_is_not_loaded_into_the_disk_reserve(docker_daemon, tmp_p
     archive = write_oci(f"sha256:{hashlib.sha256(layer).hexdigest()}", zstandard.compress(layer))
     ref, _ = await give(store, read_archive(io.BytesIO(archive), tmp_path))
     store.space.reserve_bytes = 1 << 60
-    needed = f"loading the image needs {math.ceil(2.25 * len(layer) / 2**20)}Mi"
+    needed = f"loading the image needs {format_size(round(2.25 * len(layer)))}"
     with pytest.raises(NoSpace, match=needed):
         await images.check_load(ref.namespace, await store.ensure(*ref))
     with pytest.raises(TemporaryError, match=f"image web cannot be loaded: .*{needed}"):

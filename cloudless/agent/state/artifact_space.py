@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from cloudless.adapters.host.disk_stats import measure_space
 from cloudless.agent.state.artifact_files import ArtifactFiles, ArtifactRef
+from cloudless.core.text.quantities import format_size
 from cloudless.errors import NoSpace
 
 _OTHER_REMEDY = "free up other space or enlarge the disk; `cloudless node top --disk` shows what uses it"
@@ -54,13 +55,13 @@ class ArtifactSpace:
             with suppress(OSError):
                 remedy = await asyncio.to_thread(self._select_remedy, commands, directory, needed_bytes - free_bytes)
         raise NoSpace(
-            f"the node does not have enough disk space: {action} needs {-(-needed_bytes >> 20)}Mi, but only "
-            f"{max(0, free_bytes) >> 20}Mi is free; {remedy}"
+            f"the node does not have enough disk space: {action} needs {format_size(needed_bytes)}, but only "
+            f"{format_size(max(0, free_bytes))} is free; {remedy}"
         )
 
     def _select_remedy(self, commands: Sequence[PruneCommand], directory: Path, missing_bytes: int) -> str:
         is_same_disk = directory.stat().st_dev == self._files.root.parent.stat().st_dev
         for command, deleted in commands if is_same_disk else ():
             if (freed_bytes := self._files.measure_exclusive(deleted)) >= missing_bytes:
-                return f"run `{command}` to free {freed_bytes >> 20}Mi"
+                return f"run `{command}` to free {format_size(freed_bytes)}"
         return f"deleting old images would not free enough, so {_OTHER_REMEDY}"

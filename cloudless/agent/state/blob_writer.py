@@ -20,6 +20,7 @@ from cloudless.adapters.host.durable_files import sync_filesystem
 from cloudless.agent.state.artifact_files import ArtifactFiles
 from cloudless.agent.state.disk_shortages import INODES_RESERVED
 from cloudless.core.artifacts.index_encoding import Blob
+from cloudless.core.text.quantities import format_size
 from cloudless.errors import NoSpace, TemporaryError
 
 BATCH_BYTES = 32 << 20
@@ -56,8 +57,8 @@ class BlobWriter:
         needed, free = self.measure_need(), max(0, space.free_bytes - self._reserve_bytes)
         if needed > free:
             raise NoSpace(
-                f"the node does not have enough disk space: the transfer needs {-(-needed >> 20)}Mi, but only "
-                f"{free >> 20}Mi is free"
+                f"the node does not have enough disk space: the transfer needs {format_size(needed)}, but only "
+                f"{format_size(free)} is free"
             )
         if count and space.total_inodes and space.free_inodes < count + INODES_RESERVED:
             raise NoSpace(f"the node's disk is full: {count} inodes are needed, but only {space.free_inodes} are free")

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from cloudless.adapters.host.disk_stats import DiskSpace
 from cloudless.core.model.node_condition import DISK_PRESSURE, INODE_PRESSURE, NodeCondition
+from cloudless.core.text.quantities import format_size
 
 INODES_RESERVED = 1_000
 WARNING_HEADROOM_MAX_MB = 10 * 1024
@@ -55,10 +56,11 @@ def find_space_shortage(path: Path, space: DiskSpace, reserve_mb: int, previous:
     required_mb = reserve_mb + (margin_mb if previous is not None and previous.fault else 0)
     disk = f"the disk that contains {path}"
     if free_mb < required_mb:
-        message = f"{disk} is full: its free space fell below {reserve_mb}Mi"
-        fault = f"{disk} is almost full: {free_mb}Mi is free, but at least {required_mb}Mi must remain free"
+        message = f"{disk} is full: its free space fell below {format_size(reserve_mb << 20)}"
+        free, required = format_size(free_mb << 20), format_size(required_mb << 20)
+        fault = f"{disk} is almost full: {free} is free, but at least {required} must remain free"
     elif free_mb < warning_mb + (margin_mb if previous is not None else 0):
-        message, fault = f"{disk} is almost full: its free space fell below {warning_mb}Mi", ""
+        message, fault = f"{disk} is almost full: its free space fell below {format_size(warning_mb << 20)}", ""
     else:
         return None
     condition = NodeCondition(kind=DISK_PRESSURE, message=message, fix=_SPACE_FIX, warning=not fault)

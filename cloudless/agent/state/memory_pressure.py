@@ -24,7 +24,7 @@ from cloudless.adapters.host.memory_stats import (
 )
 from cloudless.agent.state.memory_usage import MemoryUsage
 from cloudless.core.model.node_condition import MEMORY_PRESSURE, MemoryDiagnosis, NodeCondition
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.ports import Clock
 
 POLL_PERIOD_MIN_S, POLL_PERIOD_MAX_S = 0.1, 2.0
@@ -161,10 +161,10 @@ def _ran_out_of_memory(before: HostMemory, after: HostMemory) -> bool:
 
 def _describe_shortage(memory: HostMemory, factor: float) -> str:
     """Describe the memory shortage, or return "" if there is none. `factor` scales the threshold."""
-    total_mb, available_mb = memory.total_bytes >> 20, memory.available_bytes >> 20
+    available_mb = memory.available_bytes >> 20
     threshold_mb = _get_threshold_mb(memory)
     if available_mb < threshold_mb * factor:
-        return f"memory is exhausted: available memory fell below {threshold_mb}Mi of {format_mb(total_mb)}"
+        return f"memory is exhausted: available memory fell below {format_size(threshold_mb << 20)}"
     is_stalled = memory.stalled_percent * factor >= STALLED_PERCENT_MAX
     if is_stalled and available_mb < threshold_mb * STALL_THRESHOLD_FACTOR * factor:
         return "memory is exhausted: processes are stalled while the kernel reclaims memory"

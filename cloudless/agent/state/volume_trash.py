@@ -27,6 +27,7 @@ from cloudless.agent.state.disk_shortages import INODES_RESERVED
 from cloudless.agent.state.volume_trash_storage import DELETED, PURGING, Retention, TrashFiles
 from cloudless.agent.state.volumes import VOLUMES, VolumeMetadata, VolumeStore
 from cloudless.core.model import HeldVolume, TrashedVolume
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.names import NODE_TRASH_MAX
 from cloudless.errors import Conflict, NotFound, TemporaryError
 from cloudless.ports import Clock
@@ -327,7 +328,7 @@ class VolumeTrash:
     def _find_disk_shortage(self) -> str:
         space = measure_space(self._volumes_dir)
         if space.free_bytes < self._reserve_bytes + min(HEADROOM_BYTES, space.total_bytes * HEADROOM_SHARE):
-            return f"the node's disk had only {space.free_bytes >> 20}Mi of free space"
+            return f"the node's disk had only {format_size(space.free_bytes)} of free space"
         if space.free_inodes < min(2 * INODES_RESERVED, space.total_inodes // 10):
             return f"the node's disk had only {space.free_inodes} free inodes"
         return ""

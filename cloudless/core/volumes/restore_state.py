@@ -13,7 +13,7 @@ from cloudless.core.monitoring.problem_actions import ProblemAction, build_actio
 from cloudless.core.state.cluster_view import View, list_records
 from cloudless.core.text.backup_labels import format_backup_time, format_replay_time
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.volume_lookup import find_volume, list_stale_nodes
 from cloudless.core.waits import NO_WAIT, Wait, WaitReason
 
@@ -123,7 +123,7 @@ def _describe_wait(view: View, record: VolumeRecord) -> Wait:
     if is_undoing(record):
         return WaitReason.VOLUME_BUSY.describe(f"the restore of volume {record.name} is being undone")
     if is_waiting_for_restore(view, record):
-        progress = f"{format_mb(restore.restored_bytes >> 20)} of {format_mb(restore.source.size_bytes >> 20)}"
+        progress = f"{format_size(restore.restored_bytes)} of {format_size(restore.source.size_bytes)}"
         return WaitReason.VOLUME_BUSY.describe(
             f"volume {record.name} is being restored from a backup ({restore.message or progress})"
         )

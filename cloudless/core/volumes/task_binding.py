@@ -46,7 +46,7 @@ from cloudless.core.model import TaskDesired, Volume, VolumeProtection, VolumeRe
 from cloudless.core.plan import Change, Precondition, PutRecord
 from cloudless.core.state.cluster_view import Node, Task, View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.claims import (
     ClaimGroup,
     find_group,
@@ -323,7 +323,7 @@ def _describe_move(record: VolumeRecord) -> Wait:
     move = find_blocking_move(record)
     if move is None:
         return NO_WAIT
-    copied, size = format_mb(move.copied_bytes >> 20), format_mb(move.size_bytes >> 20)
+    copied, size = format_size(move.copied_bytes), format_size(move.size_bytes)
     return WaitReason.VOLUME_BUSY.describe(
         f"volume {record.name} is being moved to node {move.node_id} ({copied} of {size} copied); to keep it on its "
         f"current node, run `cloudless volume move {qualified(record.namespace, record.name)} --cancel`"

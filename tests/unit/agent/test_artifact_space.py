@@ -44,7 +44,7 @@ async def test_the_error_names_the_first_command_that_frees_enough(store):
     first, second, _ = [await push(store, name) for name in "abc"]
     commands = [PruneCommand("mild", {first}), PruneCommand("strict", {first, second})]
     store.space.reclaim = AsyncMock(return_value=commands)
-    with pytest.raises(NoSpace, match=r"needs 3Mi, but only 0Mi is free; run `strict` to free 2Mi$"):
+    with pytest.raises(NoSpace, match=r"needs 2.1 MB, but only [\d.]+ k?B is free; run `strict` to free 2.1 MB$"):
         await push(store, "d", size_mb=2)
     with pytest.raises(NoSpace, match="deleting old images would not free enough, so free up other space"):
         await push(store, "d", size_mb=3)
@@ -72,5 +72,5 @@ async def test_a_load_waits_for_a_running_load_if_both_do_not_fit(store, tmp_pat
         second = asyncio.create_task(space.check("team", lambda: 3 * MIB))
         assert not (await asyncio.wait([second], timeout=0.1))[0]
     await second
-    with pytest.raises(NoSpace, match="loading the image needs 6Mi, but only 5Mi is free"):
+    with pytest.raises(NoSpace, match=r"loading the image needs 6\.3 MB, but only 5\.8 MB is free"):
         await space.check("team", lambda: 6 * MIB)

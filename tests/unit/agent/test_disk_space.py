@@ -36,13 +36,16 @@ async def test_a_change_is_reported_once_and_its_reason_stays_current(disk: list
     disk[0] = DiskSpace(12 * MIB, 200 * MIB, 50_000, 100_000)
     assert (
         await watched.check()
-        == "the disk that contains / is almost full: 12Mi is free, but at least 64Mi must remain free"
+        == "the disk that contains / is almost full: 12.6 MB is free, but at least 67.1 MB must remain free"
     )
     disk[0] = DiskSpace(11 * MIB, 200 * MIB, 50_000, 100_000)
-    assert (await watched.check()).startswith("the disk that contains / is almost full: 11Mi is free")
+    assert (await watched.check()).startswith("the disk that contains / is almost full: 11.5 MB is free")
     disk[0] = DiskSpace(100 * MIB, 200 * MIB, 50_000, 100_000)
     assert await watched.check() == ""
-    assert told == ["the disk that contains / is almost full: 12Mi is free, but at least 64Mi must remain free", ""]
+    assert told == [
+        "the disk that contains / is almost full: 12.6 MB is free, but at least 67.1 MB must remain free",
+        "",
+    ]
 
 
 async def test_inodes_run_out_too_and_a_file_system_without_a_count_of_them_has_enough(disk: list[DiskSpace]) -> None:
@@ -98,8 +101,8 @@ async def test_a_filling_disk_is_first_a_warning_and_then_pressure_and_neither_f
     for free_mb in (5000, 1064, 1063, 1100, 500, 64, 63, 0, 127, 128, 100, 1127, 1128):
         disk[0] = DiskSpace(free_mb * MIB, 10_000 * MIB, 50_000, 100_000)
         await monitor.check()
-    warning = [("disk-pressure", True, "the disk that contains / is almost full: its free space fell below 1064Mi")]
-    pressure = [("disk-pressure", False, "the disk that contains / is full: its free space fell below 64Mi")]
+    warning = [("disk-pressure", True, "the disk that contains / is almost full: its free space fell below 1.1 GB")]
+    pressure = [("disk-pressure", False, "the disk that contains / is full: its free space fell below 67.1 MB")]
     assert changes == [(1063, warning), (63, pressure), (128, warning), (1128, [])]
 
 
@@ -125,14 +128,14 @@ async def test_a_separate_docker_disk_is_checked_and_the_worse_disk_is_reported(
     monkeypatch.setattr(disk_space, "measure_space", lambda path: DiskSpace(free_mb[path] * MIB, 10_000 * MIB, 0, 0))
     monitor = DiskMonitor(data_dir, 64, SystemClock(), lambda: None)
     monitor.list_docker_dirs = lambda: (Path("/not-visible"), docker_dir)
-    assert (await monitor.check()).startswith("the disk that contains /proc is almost full: 30Mi is free")
+    assert (await monitor.check()).startswith("the disk that contains /proc is almost full: 31.5 MB is free")
     assert describe(monitor) == [
-        ("disk-pressure", False, "the disk that contains /proc is full: its free space fell below 64Mi")
+        ("disk-pressure", False, "the disk that contains /proc is full: its free space fell below 67.1 MB")
     ]
     free_mb[docker_dir] = 5000
     assert await monitor.check() == ""
     assert describe(monitor) == [
-        ("disk-pressure", True, "the disk that contains / is almost full: its free space fell below 1064Mi")
+        ("disk-pressure", True, "the disk that contains / is almost full: its free space fell below 1.1 GB")
     ]
 
 

@@ -32,7 +32,7 @@ async def test_pressure_starts_within_seconds_and_clears_only_well_above_the_thr
         assert await eventually(lambda: host.changes) < 5
         ((condition,),) = host.changes
         assert (condition.kind, condition.warning) == ("memory-pressure", False)
-        assert condition.message == "memory is exhausted: available memory fell below 102Mi of 1Gi"
+        assert condition.message == "memory is exhausted: available memory fell below 107.0 MB"
         for host.available_mb in (10, 120, 90, 125):
             await asyncio.sleep(60)
         assert len(host.changes) == 1

@@ -225,13 +225,13 @@ async def test_a_full_disk_purges_the_oldest_volumes_and_only_as_many_as_needed(
     assert agent.directories() == ["live", "v2"]
     for current in (agent, await start(tmp_path)):
         assert [(entry.volume.id, entry.purge_reason) for entry in current.trash.describe()] == [
-            ("v3", "the node's disk had only 0Mi of free space"),
-            ("v1", "the node's disk had only 1024Mi of free space"),
+            ("v3", "the node's disk had only 0 B of free space"),
+            ("v1", "the node's disk had only 1.1 GB of free space"),
             ("v2", ""),
         ]
         with pytest.raises(
             NotFound,
-            match="purged from the trash early because the node's disk had only 1024Mi",
+            match=r"purged from the trash early because the node's disk had only 1\.1 GB",
         ):
             await current.restore()
 
@@ -328,7 +328,7 @@ async def test_an_early_purge_is_still_reported_after_a_crash_and_a_long_partiti
             await agent.advance(1)
     agent = await start(tmp_path)
     await agent.advance(RETENTION_S)
-    assert [entry.purge_reason for entry in agent.trash.describe()] == ["the node's disk had only 0Mi of free space"]
+    assert [entry.purge_reason for entry in agent.trash.describe()] == ["the node's disk had only 0 B of free space"]
     await agent.advance(PURGE_REPORT_S)
     assert (agent.trash.describe(), agent.directories()) == ((), [])
 

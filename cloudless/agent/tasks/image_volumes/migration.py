@@ -22,7 +22,7 @@ from cloudless.adapters.host import tar_stream, tree_copy
 from cloudless.agent.state.cancellation import run_to_completion
 from cloudless.agent.tasks.image_volumes.docker_volume_ledger import Entry, Ledger, Phase
 from cloudless.core.model import Volume
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.errors import ExecutorError, TemporaryError
 from cloudless.ports import StartRequest
 
@@ -125,7 +125,7 @@ async def _require_source(docker: AnonymousVolumes, entry: Entry, destination: D
     free = max(0, disk.f_bavail * disk.f_frsize - reserve_bytes)
     if needed > free:
         raise TemporaryError(
-            f"the copy needs {format_mb(needed >> 20)} of disk space, but only {format_mb(free >> 20)} is free"
+            f"the copy needs {format_size(needed)} of disk space, but only {format_size(free)} is free"
         )
     return source
 

@@ -12,7 +12,7 @@ from cloudless.client.operations.volumes.tar_file_counter import ArchiveCounter
 from cloudless.client.progress import bind_handler, report, warn
 from cloudless.client.transport.rpc_catalog import IMPORT_VOLUME
 from cloudless.client.transport.sync_client import Client
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.core.unit_formatting import size
 from cloudless.errors import Unavailable
 from cloudless.rpc.v1.common_pb2 import WriteOptions
@@ -118,7 +118,7 @@ class _Sender:
                 yield ImportVolumeRequest(data=chunk)
                 if time.monotonic() - reported_s > PROGRESS_INTERVAL_S:
                     reported_s = time.monotonic()
-                    self._report_progress(f"volume {self._first.name}: {format_mb(sent >> 20)} sent")
+                    self._report_progress(f"volume {self._first.name}: {format_size(sent)} sent")
         except Exception as error:  # raised in the caller's thread; the import fails without a checksum
             self.failure = error
             return

@@ -34,7 +34,7 @@ from cloudless.core.protection.ci_data_guard import authorize_deletion
 from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state import View
 from cloudless.core.text.folder_names import find_folder_path
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes import lifecycle_operations, trash
 from cloudless.core.volumes.claims import belongs_to_workload
 from cloudless.core.volumes.data_directory_selection import COPY
@@ -197,7 +197,7 @@ class VolumeHandlers:
         size = sum(source.size_bytes.values())
         # A pool has its own free space, and an incremental move that lacks space fails before any task stops.
         if size > target.free_bytes and not can_move_incrementally(view, group):
-            required, free = format_mb(-(-size >> 20)), format_mb(target.free_bytes >> 20)
+            required, free = format_size(size), format_size(target.free_bytes)
             has_deleted = any(volume.node_id == request.node_id for volume in trash.list_deleted(view))
             raise Conflict(
                 f"volume {request.name} needs {required} of disk space, but node {request.node_id} has only {free} "

@@ -19,7 +19,7 @@ from cloudless.core.model import TaskState
 from cloudless.core.orchestration.task_inventory import Occupant
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.core.state.cluster_view import Task, View, feature_level_of
-from cloudless.core.text.quantities import format_mb
+from cloudless.core.text.quantities import format_size
 from cloudless.core.versions import has_reached
 
 NO_MEMORY = "its node does not have enough memory for both the old and the new task"
@@ -54,7 +54,7 @@ class MemoryForecast:
         if node_id not in self.spare_bytes:
             return ""
         if needed_bytes > self.spare_bytes[node_id]:
-            needed, spare = format_mb(needed_bytes >> 20), format_mb(max(0, self.spare_bytes[node_id]) >> 20)
+            needed, spare = format_size(needed_bytes), format_size(max(0, self.spare_bytes[node_id]))
             return f"{NO_MEMORY} (the old task uses {needed}, and node {node_id} can spare {spare})"
         if reserves:
             self.spare_bytes[node_id] -= needed_bytes

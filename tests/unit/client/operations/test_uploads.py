@@ -1,6 +1,7 @@
 """Image pushes and volume imports report progress events, also from gRPC's threads, and print nothing."""
 
 import os
+import re
 import socket
 import tempfile
 import threading
@@ -11,7 +12,7 @@ from cloudless.client.operations.artifacts.artifact_push import push_folder, rep
 from cloudless.client.operations.artifacts.image_push import ImagePusher, push_image
 from cloudless.client.operations.volumes import volume_import
 from cloudless.client.operations.volumes.volume_archive import read_archive
-from cloudless.client.progress import ProgressEvent, ProgressKind, report_step, reporting_to
+from cloudless.client.progress import ProgressKind, report_step, reporting_to
 from cloudless.client.transport.cancellation import Canceled, CancelScope
 from cloudless.errors import UserError
 from tests.unit.cli.saved_images_fixtures import save
@@ -107,7 +108,7 @@ def test_an_import_reports_its_progress_and_the_messages_of_tar(client, events, 
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind("db.sock")
     assert volume_import.import_volume(client, "default", "data", read_archive(tmp_path), warn_if_empty=True) == "n1"
-    assert ProgressEvent(ProgressKind.INFO, "volume data: 0Mi sent") in events
+    assert any(re.fullmatch(r"volume data: [\d.]+ k?B sent", event.message) for event in events)
     assert [event.message for event in events if event.kind is ProgressKind.WARNING] == [
         "tar: ./db.sock: socket ignored",
         "volume data has no files. If you expected data, delete the volume and check the source.",

@@ -92,6 +92,6 @@ async def test_a_plan_measures_whether_the_node_has_memory_for_both_tasks(tmp_pa
         (planned,) = (await handlers.PlanWorkload(request, context())).workloads
         assert planned.interrupted
         assert planned.interruption_reason == (
-            f"{NO_MEMORY} (the old task uses 600Mi, and node n1 can spare 100Mi); requests to its routes wait for "
-            "up to 30 s"
+            f"{NO_MEMORY} (the old task uses 629.1 MB, and node n1 can spare 104.9 MB); requests to its routes wait "
+            "for up to 30 s"
         )

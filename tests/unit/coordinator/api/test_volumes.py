@@ -76,7 +76,7 @@ async def test_a_volume_is_moved_only_where_there_is_room():
         target = sorted(made.cluster.replica.machine.nodes.keys() - {home})[0]
         order = pb.MoveVolumeRequest(options=WriteOptions(request_id="once"), name=NAME, node_id=target)
         Sizes.free_bytes -= 1
-        with pytest.raises(Conflict, match=r"needs 1Gi of disk space, but node \w+ has only 1023Mi"):
+        with pytest.raises(Conflict, match=r"needs 1.1 GB of disk space, but node \w+ has only 1.1 GB"):
             await volumes.MoveVolume(pb.MoveVolumeRequest(name=NAME, node_id=target), None)
         Sizes.free_bytes += 1
         (planned,) = (await volumes.MoveVolume(pb.MoveVolumeRequest(name=NAME, dry_run_node_id=target), None)).volumes

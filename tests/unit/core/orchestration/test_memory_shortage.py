@@ -65,5 +65,5 @@ def test_a_forecast_counts_the_earlier_updates_of_a_release(replicas, is_changed
         MemoryForecast({"n0": 1000 << 20}, {task.id: 600 << 20 for task in site.tasks()}),
     )
     assert not predict_memory_shortage(view, site.record, memory, is_changed=is_changed)
-    reason = f"{NO_MEMORY} (the old task uses 600Mi, and node n0 can spare 400Mi)"
+    reason = f"{NO_MEMORY} (the old task uses 629.1 MB, and node n0 can spare 419.4 MB)"
     assert predict_memory_shortage(view, site.record, memory, is_changed=True) == (reason if interrupts else "")

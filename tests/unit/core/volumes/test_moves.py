@@ -85,7 +85,7 @@ def test_the_task_ends_before_its_data_are_copied_and_starts_where_they_are():
     assert not stage.moves().transfers
     stage.go_on()
     assert not stage.active()
-    assert "0Mi of 0Mi copied" in text_of(stage.decide())
+    assert "0 B of 0 B copied" in text_of(stage.decide())
     (transfer,) = stage.moves().transfers
     assert (transfer.source_id, transfer.move.id) == (old.id, "copy1")
     stage.copy()
