@@ -23,7 +23,7 @@ def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
     shell.compose("plan")
     shell.compose("exec", "app", "sh", "-c", "echo theirs > /data/f")
     shell.write("data/f", "mine\n")
-    assert "notes/app would be changed" in shell.compose("plan", code=1).stdout
+    assert "app would be changed" in shell.compose("plan", code=1).stdout
     output = shell.compose("up", "-d").stderr
     assert re.search(
         r"keeps its own version of these files instead of the version in the pushed folder \S+: f\b", output

@@ -34,7 +34,7 @@ def test_a_reset_starts_empty_next_to_an_earlier_copy_and_a_cordon_stops_only_th
     shell.paste(re.search(r"`(cloudless volume adopt .*?)`", output)[1] + " -y")
     shell.cloudless("node", "cordon", "agent-1")
     output = shell.compose("up", "-d", code=3).stderr
-    assert "workload shop/web cannot continue" in output
+    assert "service shop/web cannot continue" in output
     shell.paste(re.search(r"`(cloudless node uncordon .*?)`", output)[1])
     cluster.until(lambda: "RUNNING" in shell.compose("ps").stdout, "the pending deployment")
     assert list_files() == ["/files/first", "/data/upload"]

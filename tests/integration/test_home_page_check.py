@@ -112,7 +112,7 @@ BOOTING_COMPOSE = rf"""
 def test_a_site_that_returns_503_while_it_boots_is_deployed_or_restored_only_once_it_answers(shell, cluster):
     shell.paste("cloudless node label agent-1 edge=true && cloudless network set --proxy-labels edge=true")
     shell.write("compose.yaml", BOOTING_COMPOSE.replace("END", "exit 1"))
-    assert "keep crashing" in shell.compose("up", "-d", code=10).stderr
+    assert "keeps crashing" in shell.compose("up", "-d", code=10).stderr
     assert "HEALTHY" not in shell.compose("history").stdout
 
     for version in (1, 2):

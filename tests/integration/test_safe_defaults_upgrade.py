@@ -79,7 +79,7 @@ def test_state_of_global_services_and_manifests_survives_the_upgrade_and_updates
     cluster.until(lambda: expected <= set(shell.volumes()), "the leader has recorded the image volumes")
     assert list_running_tasks() == tasks
     plan = shell.compose("plan", code=1)
-    assert [line.split()[0] for line in plan.stdout.splitlines() if "would be" in line] == ["workload/state/report"]
+    assert [line.split()[0] for line in plan.stdout.splitlines() if "would be" in line] == ["report"]
     assert "moves from UTC to Asia/Tokyo" in plan.stderr
     output = shell.compose("up", "-d").stderr
     assert re.search(r"report is scheduled; the next run is at \d+-02-29 09:00 Asia/Tokyo", output)

@@ -29,4 +29,4 @@ def confirm(client: Client, confirmation: Confirmation) -> None:
 
 def ask_in_namespace(namespace: str, question: str, *, option: str = "--yes") -> None:
     """Show the cluster and the namespace, and ask for confirmation. Raises Abort or Conflict."""
-    ask(f"Cluster:   {describe_cluster()}\nNamespace: {namespace}\n{question}", option=option)
+    ask(f"Cluster:   {describe_cluster()}\nProject:   {namespace}\n{question}", option=option)

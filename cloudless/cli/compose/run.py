@@ -91,7 +91,8 @@ def _run_as_main_process(
         exit_code = follow_task(invocation.client, task, write, options.timeout_s)
     if is_altered and not exit_code and not sys.stdout.isatty():
         raise PermanentError(
-            "the command succeeded, but its output is corrupt because the task's log replaced bytes that are not text",
+            "the command succeeded, but its output is corrupt because the container's log replaced bytes that are "
+            "not text",
             hint="use `cloudless compose exec -T SERVICE COMMAND` or `cloudless compose run -T --entrypoint PROGRAM "
             "SERVICE ARGUMENTS`, which transfer binary output unchanged",
         )

@@ -77,7 +77,7 @@ def remove_project(client: Client, choice: ProjectOptions, options: DownOptions,
     if not (deployed.services or deployed.one_offs or volumes or record.name):
         warn(_describe_missing_project(client, namespace))
     elif not plan.removals and not plan.deletions:
-        report(f"the project has no services to remove in namespace {namespace}")
+        report(f"project {namespace} has no services to remove")
     if options.dry_run:
         return _list_removed(plan)
     if plan.deletions and not options.assume_yes:
@@ -111,7 +111,7 @@ def _describe_missing_project(client: Client, namespace: str) -> str:
     names = []
     with suppress(CloudlessError):  # A credential may be limited to one namespace.
         names = [record.name or other for other, record in list_records(client) if other != namespace]
-    return f"nothing to remove, because namespace {namespace} has no Compose project{suggest_name(namespace, names)}"
+    return f"nothing to remove, because project {namespace} is not deployed{suggest_name(namespace, names)}"
 
 
 def _list_removed(plan: DownPlan[Workload]) -> list[tuple[str, str]]:

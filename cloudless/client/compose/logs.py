@@ -81,7 +81,7 @@ def read_service_logs(
     if errors := [failure for failure in failures if not isinstance(failure, AgentUnreachable)]:
         raise errors[0]
     if failures:
-        raise AgentUnreachable("the logs of some current or replaced tasks could not be read")
+        raise AgentUnreachable("the logs of some current or replaced containers could not be read")
 
 
 def _bind_to_scope(reader: Iterator[_Item], scope: CancelScope) -> Iterator[_Item]:
@@ -159,7 +159,7 @@ def _read_lines(
             elif chunk.stream == "error":
                 yield _Item(AgentUnreachable(f"{service}: {chunk.data.decode(errors='replace')}"))
             elif chunk.tasks_left_out:
-                report(f"service {service}: omitted the logs of {chunk.tasks_left_out} additional tasks")
+                report(f"service {service}: omitted the logs of {chunk.tasks_left_out} additional containers")
             else:
                 if chunk.task_id not in slots:
                     slots[chunk.task_id] = _find_slot(client, chunk) if with_slots else None

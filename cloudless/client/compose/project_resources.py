@@ -201,7 +201,7 @@ def warn_about_unavailable_images(conversion: Conversion, inventory: Inventory, 
             if image in buildable
             else "set `pull_policy: always` to use the registry"
         )
-        warn(f"{problem}, so new tasks wait for the image. {remedy}, or {alternative}")
+        warn(f"{problem}, so new containers wait for the image. {remedy}, or {alternative}")
 
 
 def report_lost_images(builds: Iterable[Build], inventory: Inventory) -> None:

@@ -349,7 +349,7 @@ def follow_task(client: Client, task: Task, write: Callable[[str, bytes], None],
         return _SIGNAL_EXIT_CODE_BASE + observed.signal
     if ended.state != "COMPLETED" and observed.exit_code <= 0:
         raise PermanentError(
-            f"task {task_id} did not run to completion on node {ended.desired.node_id}: {observed.message}"
+            f"container {task_id} did not run to completion on node {ended.desired.node_id}: {observed.message}"
         )
     return observed.exit_code
 

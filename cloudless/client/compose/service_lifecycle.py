@@ -15,6 +15,7 @@ from cloudless.client.operations.artifacts.stored_artifacts import list_artifact
 from cloudless.client.operations.polling import wait_for
 from cloudless.client.operations.tasks.queries import TERMINAL_STATES
 from cloudless.client.operations.volumes.volume_lifecycle import describe_deletion
+from cloudless.client.operations.workloads.wait_causes import OutageNotice
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.concurrent_changes import change_concurrently
 from cloudless.client.transport.pagination import pages
@@ -31,8 +32,9 @@ from cloudless.core.artifacts.names import get_image_tag, shorten_digest
 from cloudless.core.compose.plan.lifecycle import plan_stop
 from cloudless.core.compose.plan.manifests import Manifest, as_started, as_stopped
 from cloudless.core.compose.plan.project_workloads import AnyWorkload, get_service_name, has_pending_start, is_stopped
+from cloudless.core.identity.identity_uri import describe_actor
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.text.durations import format_age
+from cloudless.core.text.durations import format_age, format_duration
 from cloudless.errors import Conflict, Denied, NotFound
 from cloudless.rpc.v1.common_pb2 import WriteOptions
 from cloudless.rpc.v1.node_pb2 import ListNodesRequest
@@ -69,7 +71,7 @@ def stop_workloads(
         send_stop_timeout(client, batch, stop_timeout)
         running = [workload for workload in batch if not is_stopped(workload)]
         change_concurrently(partial(_update_manifest, client, change=as_stopped), running)
-        _wait_until_stopped(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))
+        _wait_until_stopped(client, batch, timeout_s, stop_timeout)
 
 
 def start_workload(client: Client, workload: AnyWorkload) -> None:
@@ -111,10 +113,11 @@ def _report_pushed_image(client: Client, workload: AnyWorkload) -> None:
     record = workload.record
     for image in list_artifacts(client, "image", record.namespace):
         if image.name == get_image_tag(record.spec.image):
+            author = describe_actor(image.pushed_by) or "a user"
             age = format_age(image.pushed_at_ms, round(time.time() * 1000))
             report(
                 f"{get_service_name(workload)}: deploying a new version of image {image.name} "
-                f"({shorten_digest(image.digest)}), which {image.pushed_by or 'a user'} pushed {age} ago"
+                f"({shorten_digest(image.digest)}), which {author} pushed {age} ago"
             )
 
 
@@ -131,7 +134,7 @@ def remove_workloads(
         change_concurrently(
             lambda workload: delete_workload(client, workload.record.namespace, workload.record.name), batch
         )
-        wait_until_removed(client, batch, timeout_s + (stop_timeout.seconds if stop_timeout else 0))
+        wait_until_removed(client, batch, timeout_s, stop_timeout)
 
 
 def delete_workload(client: Client, namespace: str, name: str) -> None:
@@ -155,17 +158,15 @@ def discard_import(client: Client, volume: PersistentVolume) -> None:
         delete_volume(client, volume)
 
 
-def wait_until_removed(client: Client, workloads: Sequence[AnyWorkload], timeout_s: float) -> None:
-    uids = {workload.record.uid for workload in workloads}
-
-    def poll() -> tuple[bool, None, str]:
-        current = list_workloads(client, workloads[0].record.namespace)
-        remaining = [workload.record.name for workload in current if workload.record.uid in uids]
-        offline = describe_offline_nodes(client, workloads[0].record.namespace, remaining) if remaining else ""
-        return not remaining, None, f"removing {', '.join(remaining)}{offline}"
+def wait_until_removed(
+    client: Client, workloads: Sequence[AnyWorkload], timeout_s: float, stop_timeout: StopTimeout | None = None
+) -> None:
+    def list_remaining() -> list[AnyWorkload]:
+        uids = {workload.record.uid for workload in list_workloads(client, workloads[0].record.namespace)}
+        return [workload for workload in workloads if workload.record.uid in uids]
 
     if workloads:
-        wait_for(poll, timeout_s, "removed")
+        _wait_for_exits(client, list_remaining, timeout_s, stop_timeout, action="removing", goal="removed")
 
 
 def describe_offline_nodes(client: Client, namespace: str, workloads: Collection[str]) -> str:
@@ -180,16 +181,49 @@ def describe_offline_nodes(client: Client, namespace: str, workloads: Collection
     return f" (node {', '.join(offline)} is offline)" if offline else ""
 
 
-def _wait_until_stopped(client: Client, workloads: Sequence[AnyWorkload], timeout_s: float) -> None:
-    names = {workload.record.name for workload in workloads}
+def _wait_until_stopped(
+    client: Client, workloads: Sequence[AnyWorkload], timeout_s: float, stop_timeout: StopTimeout | None
+) -> None:
+    def list_remaining() -> list[AnyWorkload]:
+        tasks = list_tasks(client, workloads[0].record.namespace)
+        active = {task.desired.workload for task in tasks if task.state not in TERMINAL_STATES}
+        return [workload for workload in workloads if workload.record.name in active]
+
+    _wait_for_exits(client, list_remaining, timeout_s, stop_timeout, action="stopping", goal="stopped")
+
+
+def _wait_for_exits(
+    client: Client,
+    list_remaining: Callable[[], Sequence[AnyWorkload]],
+    timeout_s: float,
+    stop_timeout: StopTimeout | None,
+    *,
+    action: str,
+    goal: str,
+) -> None:
+    """Wait until no workload remains, and name the limit: the grace period, or the timeout if a node is offline."""
+    timeout_s += stop_timeout.seconds if stop_timeout else 0
+    notice = OutageNotice(timeout_s)
 
     def poll() -> tuple[bool, None, str]:
-        tasks = list_tasks(client, workloads[0].record.namespace)
-        remaining = sorted({task.desired.workload for task in tasks if task.state not in TERMINAL_STATES} & names)
-        offline = describe_offline_nodes(client, workloads[0].record.namespace, remaining) if remaining else ""
-        return not remaining, None, f"stopping {', '.join(remaining)}{offline}"
+        remaining = list_remaining()
+        if not remaining:
+            return True, None, ""
+        names = [workload.record.name for workload in remaining]
+        offline = describe_offline_nodes(client, remaining[0].record.namespace, names)
+        if offline:
+            notice.report_once()
+        services = ", ".join(sorted(map(get_service_name, remaining)))
+        return False, None, f"{action} {services}{offline or _describe_grace_period(remaining, stop_timeout)}"
 
-    wait_for(poll, timeout_s, "stopped")
+    wait_for(poll, timeout_s, goal)
+
+
+def _describe_grace_period(workloads: Sequence[AnyWorkload], stop_timeout: StopTimeout | None) -> str:
+    grace_s = max(workload.record.spec.stop_grace_s for workload in workloads)
+    if stop_timeout:
+        grace_s = max(grace_s, stop_timeout.seconds) if stop_timeout.is_minimum else stop_timeout.seconds
+    return f" (grace period: {format_duration(grace_s).replace('.0s', 's')})" if grace_s else ""
 
 
 def _cancel_start(client: Client, workload: AnyWorkload) -> None:

@@ -198,7 +198,7 @@ class _StartupTracker:
 
     def _to_reason(self, name: str, missing: str) -> str:
         if (work := self._responses[name].ongoing_work) and name not in self._waiting:
-            return OngoingWork(work)
+            return OngoingWork(to_compose_terms(work))
         reason = to_compose_terms(missing)
         return FailureReason(reason) if name in self.crashing else reason
 
@@ -210,7 +210,9 @@ class _StartupTracker:
             stuck |= {name for name in self._waiting if not stuck.isdisjoint(self._list_dependencies(name))}
         others = (self._seen[name] for name in pending if name not in stuck)
         if blocked and not any(is_stopped(workload) and not has_pending_start(workload) for workload in others):
-            raise build_blocked_error(self._responses[name] for name in blocked)
+            error = build_blocked_error(self._responses[name] for name in blocked)
+            error.message, error.hint = to_compose_terms(error.message), to_compose_terms(error.hint)
+            raise error
 
     def _list_dependencies(self, name: str) -> list[str]:
         return [dependency.workload for dependency in self._seen[name].record.spec.after]
@@ -258,7 +260,7 @@ class _StartupTracker:
         self._stopping.discard(name)
         unmet = [dependency for dependency in workload.record.spec.after if not self._is_met(dependency, response)]
         if is_stopped(workload) and not has_pending_start(workload) and self.service_of[name] not in self._starts:
-            self.failed[name] = f"workload {self.namespace}/{name} was stopped by another command"
+            self.failed[name] = f"{self.service_of[name]} was stopped by another command"
             return ""
         try:
             missing = self._start(workload, unmet) if is_stopped(workload) else self._check_rollout(response)
@@ -299,7 +301,7 @@ class _StartupTracker:
     def _fail_dependent(self, name: str, dependencies: Sequence[str]) -> None:
         self.blocked.add(name)
         self.failed[name] = (
-            f"{self.namespace}/{name} cannot start because these dependencies failed: {', '.join(dependencies)}"
+            f"{self.service_of[name]} cannot start because these dependencies failed: {', '.join(dependencies)}"
         )
 
     def _report_interruption(self, name: str, response: GetRolloutResponse) -> None:
@@ -338,9 +340,9 @@ class _StartupTracker:
         current = RolloutTarget(self.namespace, record.name, record.rollout_generation, record.task_generation)
         goal = self._goals.setdefault(record.name, current)
         if summary.failed and goal == current and to_observed_workload(response.workload).has_exited:
-            raise RolloutFailed(f"the task of workload {goal.qualified_name} has exited and will not be restarted")
+            raise RolloutFailed(f"{self.service_of[record.name]} has exited and will not be restarted")
         if response.readiness_failure and not self._are_others_starting(record.name):
-            raise RolloutFailed(f"workload {goal.qualified_name} is not ready: {response.readiness_failure}")
+            raise RolloutFailed(f"{self.service_of[record.name]} is not ready: {response.readiness_failure}")
         if response.crashing and self._may_recover(record.name):
             return self._record_crashes(record.name, response.crashing)
         is_done, missing = check_rollout(response, goal)
@@ -367,7 +369,7 @@ class _StartupTracker:
         """Return what the service waits for. Raises RolloutFailed if its home page is overdue."""
         problem = describe_page_error(error)
         if error.is_overdue:
-            raise RolloutFailed(f"workload {self.namespace}/{name} is running, but {problem} ({SKIP_CHECK_ADVICE})")
+            raise RolloutFailed(f"{self.service_of[name]} is running, but {problem} ({SKIP_CHECK_ADVICE})")
         return problem
 
     def _are_others_starting(self, name: str) -> bool:
@@ -376,14 +378,14 @@ class _StartupTracker:
 
     def _record_crashes(self, name: str, last_crash: str) -> str:
         if self._responses[name].start_failed:
-            self.crashing[name] = f"the tasks of workload {self.namespace}/{name} cannot start ({last_crash})"
+            self.crashing[name] = f"{self.service_of[name]} cannot start ({last_crash})"
             self.start_failure_hints[name] = _START_HINT
             return f"cannot start ({last_crash})"
         self.start_failure_hints.pop(name, None)
         if name not in self._output_reported:
             report(f"{self.service_of[name]} is crashing ({last_crash})")
             self._report_output(name)
-        self.crashing[name] = f"the tasks of workload {self.namespace}/{name} keep crashing ({last_crash})"
+        self.crashing[name] = f"{self.service_of[name]} keeps crashing ({last_crash})"
         return f"crashing ({last_crash})"
 
     def _may_recover(self, name: str) -> bool:
@@ -453,7 +455,7 @@ def _describe_state(workload: Workload) -> str:
     if workload.record.spec.HasField("schedule") and not workload.record.spec.replicas:
         return "skipped: its schedule is suspended"
     if not summary.desired:
-        return "skipped: the service has no tasks because it is scaled to 0 or no node is eligible to run it"
+        return "skipped: the service has no containers because it is scaled to 0 or no node is eligible to run it"
     if summary.state == "COMPLETED":
         return "has completed"
-    return "is running" if summary.desired == 1 else f"is running with {summary.running} tasks"
+    return "is running" if summary.desired == 1 else f"is running with {summary.running} containers"

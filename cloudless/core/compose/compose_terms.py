@@ -1,4 +1,4 @@
-"""Replace the manifest fields in a message with the keys that a user writes in a Compose file.
+"""Replace the manifest fields in a message with Compose keys, and "workload" and "task" with Compose's nouns.
 
 Validators, coordinators and agents of all versions describe workloads by their manifest fields. The replacement is
 only for display. It changes a known field if it starts with `spec.` or a backtick, and leaves all other text as it is.
@@ -78,6 +78,30 @@ _SETTINGS = {
 _CHANGES = {"preDeploy": "pre_start", "volumes.folder": "mounted files"}
 """The names of changed fields that take precedence over `_KEYS` in a list of changes."""
 
+_DETAILS = {
+    "readinessProbe.exec": "healthcheck.test",
+    "readinessProbe.failureThreshold": "healthcheck.retries",
+    "readinessProbe.period": "healthcheck.interval",
+    "readinessProbe.startPeriod": "healthcheck.start_period",
+    "resources.requests": "deploy.resources.reservations",
+    "resources.requests.cpu": "deploy.resources.reservations.cpus",
+    "restartPolicy.backoff": "deploy.restart_policy.delay",
+    "restartPolicy.maxRetries": "deploy.restart_policy.max_attempts",
+    "restartPolicy.policy": "restart",
+    "rollout.minReady": "deploy.update_config.monitor",
+    "rollout.pauseDuration": "deploy.update_config.delay",
+}
+"""The exact keys of fields whose values are shown."""
+
+_NOUNS = {"task": "container", "workload": "service"}
+_QUALIFIER = r"(?i:\d+|a|all|another|each|earlier|failing|its|new|no|old|one|other|ready|running|that|the|these|this)"
+_NOUN = re.compile(
+    r"""(?P<literal>`[^`]*`|"[^"]*")|(?<![\w/.-])(?:"""
+    rf"(?P<qualified>{_QUALIFIER} (?:task|workload)(?=s?(?![\w/-]|\.\w)))"
+    r"|(?:the container of )?(?P<named>task(?= [a-z0-9-]+-[a-z0-9]+\b)|workload(?= [a-z0-9])))"
+)
+"""A service can be named `tasks`, and Docker has tasks too, so a noun needs a qualifier before or a name after it."""
+
 _PATH = r"[a-z]\w*(?:\.\w+|\[\d*\])*"
 _QUALIFIED = re.compile(rf"(?<![^\s`(])spec\.({_PATH})")
 _QUOTED = re.compile(rf"(?<=`)({_PATH})(?:: ([^`]+))?(?=`)")
@@ -88,7 +112,8 @@ def to_compose_terms(message: str, *, is_extension: bool = False) -> str:
     """`is_extension` means that the message is about `x-cloudless`, where the user writes manifest fields."""
     if not is_extension:
         message = _QUOTED.sub(_replace_quoted, message)
-    return _QUALIFIED.sub(_replace_field, message)
+    message = _QUALIFIED.sub(_replace_field, message)
+    return _NOUN.sub(_replace_noun, message)
 
 
 def merge_warnings(warnings: Mapping[str, Iterable[str]]) -> list[str]:
@@ -104,6 +129,22 @@ def name_changes(fields: Iterable[str]) -> list[str]:
     """Return the Compose key of each changed field once. The note in `image (pushed)` is dropped."""
     paths = (field.partition(" (")[0].replace("[]", "").split(".") for field in fields)
     return list(dict.fromkeys(_find_key(parts, _KEYS | _CHANGES) or parts[0] for parts in paths))
+
+
+def name_field(path: str) -> str:
+    """Return the Compose key of a field or of one of its entries, such as `environment.MODE` for `env.MODE`."""
+    keys = _KEYS | _CHANGES | _DETAILS
+    field = path.partition(" (")[0].replace("[]", "")
+    prefixes = (prefix for prefix in keys if f"{field}.".startswith(f"{prefix}."))
+    prefix = max(prefixes, key=len, default="")
+    return keys.get(prefix, "") + field.removeprefix(prefix)
+
+
+def _replace_noun(match: re.Match[str]) -> str:
+    if match["literal"]:
+        return match[0]
+    qualifier, space, noun = (match["qualified"] or match["named"]).rpartition(" ")
+    return qualifier + space + _NOUNS[noun]
 
 
 def _find_key(parts: list[str], keys: Mapping[str, str]) -> str:

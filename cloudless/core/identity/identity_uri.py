@@ -102,3 +102,8 @@ def server_names(identity: Identity) -> tuple[str, ...]:
         return ()
     own = server_name(identity.kind, identity.name)
     return (own, ANY_COORDINATOR) if identity.kind is IdentityKind.COORDINATOR else (own,)
+
+
+def describe_actor(subject: str) -> str:
+    """Return a user's plain name. Other identities keep their kind, as in `ci/shop`."""
+    return subject.removeprefix(f"{IdentityKind.PERSON.value}/")

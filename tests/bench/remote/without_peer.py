@@ -26,7 +26,7 @@ def time_status(laptop: Laptop, project: Project) -> float:
 
 
 def time_plan(laptop: Laptop, project: Project) -> float:
-    return _time_output(laptop, project, ("plan",), f"workload/{project.name}/web")
+    return _time_output(laptop, project, ("plan",), "web may change")
 
 
 def time_backups(laptop: Laptop, project: Project) -> float:

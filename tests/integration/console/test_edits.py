@@ -75,8 +75,8 @@ def test_a_compose_service_is_edited_and_a_failed_release_is_rolled_back(team, t
     page.wait_for_selector("text=No coordinator responded")
     confirm(page, "Apply")
     plan = run_cli(team.cluster, "compose", "-f", file, "plan", docker_host=team.docker_daemon.host).text
-    assert "env.GREETING was edited in the console by person/admin" in plan
-    assert "env.OLD was edited in the console" in plan
+    assert "environment.GREETING was edited in the console by admin" in plan
+    assert "environment.OLD was edited in the console" in plan
     edits = [event for event in team.read_json("events -n edited") if event["message"].startswith("edited env")]
     assert [event["actor"] for event in edits] == ["person/admin"]
 

@@ -29,7 +29,7 @@ _READ_BYTES = 64 * 1024
 @click.argument("source", metavar="[SERVICE:]SOURCE")
 @click.argument("destination", metavar="[SERVICE:]DESTINATION")
 @index_option("Default: upload to all running replicas, and download from the first one.")
-@click.option("--all", "with_one_offs", is_flag=True, help="Include the one-off tasks of `compose run`.")
+@click.option("--all", "with_one_offs", is_flag=True, help="Include the one-off containers of `compose run`.")
 @click.option("--archive", "-a", is_flag=True, help="Make the container's user the owner of uploaded files.")
 @click.option("--follow-link", "-L", is_flag=True, help="If SOURCE is a symlink, copy its target.")
 @same_project_option

@@ -85,7 +85,7 @@ def _deployment_options(command: Callable[..., Any]) -> Callable[..., Any]:
 )
 @click.option("--timestamps", is_flag=True, help="Prefix each log line with its time (UTC).")
 @click.option("--no-log-prefix", is_flag=True, help="Do not prefix log lines with the service name.")
-@click.option("--force-recreate", is_flag=True, help="Replace the tasks even if nothing has changed.")
+@click.option("--force-recreate", is_flag=True, help="Replace the containers even if nothing has changed.")
 @click.option(
     "--renew-anon-volumes",
     "-V",
@@ -283,6 +283,7 @@ def show_plan(params: Mapping[str, Any]) -> bool:
     """Print the plan, and return whether there are or may be changes."""
     from cloudless.cli.commands.workload.plan import show_plans
     from cloudless.cli.compose.output_formats import format_placements, to_placement_document
+    from cloudless.cli.compose.plan_view import format_plan
     from cloudless.cli.compose.terminal_hooks import TerminalHooks
     from cloudless.client.compose.conversion_notes import warn_about_services
     from cloudless.client.compose.deployment.preparation import prepare_deployment
@@ -305,20 +306,12 @@ def show_plan(params: Mapping[str, Any]) -> bool:
         click.echo(line, err=True)
     for step in steps:
         click.echo(step, err=is_for_programs)
-    for workload_plan in workload_plans:
-        if (
-            workload_plan.action == "created" and current().output == "table"
-        ):  # The fields would only repeat the Compose file.
-            del workload_plan.fields[:]
-    manifests = prepared.conversion.manifests
+    services = {manifest["metadata"]["name"]: service for service, manifest in prepared.conversion.manifests.items()}
     if not is_for_programs:
         warn_about_services({workload_plan.name: workload_plan.warnings for workload_plan in workload_plans})
-        for workload_plan in workload_plans:
-            del workload_plan.warnings[:]
-    extra_keys = {
-        manifests[service]["metadata"]["name"]: to_placement_document(placements[service]) for service in manifests
-    }
-    has_changes = show_plans(workload_plans, is_all=not steps, extra_keys=extra_keys)
+    extra_keys = {name: to_placement_document(placements[service]) for name, service in services.items()}
+    lines = format_plan(workload_plans, services, has_steps=bool(steps), is_wide=current().output == "wide")
+    has_changes = show_plans(workload_plans, lines, extra_keys=extra_keys)
     if port_conflict:
         raise port_conflict
     return has_changes or bool(steps)

@@ -67,7 +67,7 @@ _OPTIONS: Mapping[str, Mapping[str, str]] = {
         "--privileged": "use `--user root`, or set `cap_add` or `privileged` for the service",
     },
     "logs": {
-        "--index": "find the task with `cloudless compose ps`, and use `cloudless task logs TASK`",
+        "--index": "find the container with `cloudless compose ps`, and use `cloudless task logs TASK`",
     },
     "ls": {"--filter": "select a project with `-n PROJECT`, or filter the output of `--format json`"},
     "ps": {
@@ -85,12 +85,12 @@ _OPTIONS: Mapping[str, Mapping[str, str]] = {
         "--detach -d": 'add a service with `restart: "no"` and a profile, and run `cloudless compose up -d SERVICE`',
         "--env-from-file": "use -e, or " + _OVERRIDE_FILE.format("env_file"),
         "--label -l": _OVERRIDE_FILE.format("labels"),
-        "--name": "omit it. The task gets a unique name, which `cloudless compose ps` shows",
-        "--publish": "use --service-ports, or connect to the task with `cloudless workload port-forward`",
+        "--name": "omit it. The container gets a unique name, which `cloudless compose ps` shows",
+        "--publish": "use --service-ports, or connect to the container with `cloudless workload port-forward`",
         "--pull": "run `cloudless compose pull SERVICE` first",
         "--remove-orphans": "use `cloudless compose up -d --remove-orphans`",
-        "--use-aliases": "a one-off task cannot take the service's names, so override the service's `command` and run "
-        "`cloudless compose up`",
+        "--use-aliases": "a one-off container cannot take the service's names, so override the service's `command` "
+        "and run `cloudless compose up`",
     },
     "up": {
         "--abort-on-container-exit --abort-on-container-failure --exit-code-from": _ONE_OFF_JOB,

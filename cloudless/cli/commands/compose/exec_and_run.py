@@ -57,7 +57,7 @@ def _command_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.argument("command", nargs=-1, required=True, metavar="COMMAND…")
 @click.pass_context
 def exec_(ctx: click.Context, /, service: str, command: tuple[str, ...], index: int | None, **params: Any) -> None:
-    """Run COMMAND in a running task of SERVICE and exit with the command's exit code.
+    """Run COMMAND in a running container of SERVICE and exit with the command's exit code.
 
     With --at, the copy is restored from the backups, has no network, and is deleted afterward. It starts the service's
     own command only if that is a database server.
@@ -123,7 +123,7 @@ def _run_in_copy(client: Client, namespace: str, name: str, at_ms: int, slot: in
     "--rm",
     is_flag=True,
     expose_value=False,
-    help="This option has no effect, because the one-off task is always removed.",
+    help="This option has no effect, because the one-off container is always removed.",
 )
 @yes_option
 @accept_option
@@ -136,8 +136,8 @@ def _run_in_copy(client: Client, namespace: str, name: str, at_ms: int, slot: in
 def run(ctx: click.Context, /, service: str, command: tuple[str, ...], **params: Any) -> None:
     """Run a one-off COMMAND with the settings of SERVICE.
 
-    The task does not get the service's routes, and gets its ports only with --service-ports. The CLI exits with the
-    command's exit code.
+    The container does not get the service's routes, and gets its ports only with --service-ports. The CLI exits with
+    the command's exit code.
 
     The command is not the container's main process if standard input is a terminal, pipe or file, or if the output
     goes to a file or, with -T, to a pipe. This mode requires `sleep` in the image, and either a local copy of the image

@@ -108,5 +108,6 @@ def pull(services: tuple[str, ...], ignore_pull_failures: bool, wait_timeout: fl
             return click.echo(f"warning: {error.message}", err=True)
     if pulled:
         click.echo(
-            "running tasks keep their current image; run `cloudless compose up -d` to deploy the new image", err=True
+            "running containers keep their current image; run `cloudless compose up -d` to deploy the new image",
+            err=True,
         )

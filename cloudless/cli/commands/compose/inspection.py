@@ -42,7 +42,7 @@ def top(services: tuple[str, ...]) -> None:
         show_list(current(), build_process_listing(processes), processes, empty="no service is running")
     if unreachable:
         raise Unavailable(
-            f"cannot list the processes of task {unreachable}", hint="run `cloudless node list` to check the nodes"
+            f"cannot list the processes of container {unreachable}", hint="run `cloudless node list` to check the nodes"
         )
 
 
@@ -94,7 +94,7 @@ def port(service: str, container_port: tuple[int, str], protocol: str, index: in
 @click.command("stats", cls=ProjectCommand)
 @services_argument
 @click.option("--no-stream", is_flag=True, help="Print the usage once and exit.")
-@click.option("--all", "-a", "include_idle", is_flag=True, help="Include services without a running task.")
+@click.option("--all", "-a", "include_idle", is_flag=True, help="Include services without a running container.")
 @format_option
 def stats(services: tuple[str, ...], no_stream: bool, include_idle: bool) -> None:
     """Show the CPU and memory usage of the services, and refresh it every two seconds."""
@@ -120,7 +120,7 @@ def stats(services: tuple[str, ...], no_stream: bool, include_idle: bool) -> Non
     if missing:
         nodes = ", ".join(sorted({row.entry.node_id for row in missing}))
         raise Unavailable(
-            f"cannot measure task {', '.join(row.entry.task_id for row in missing)} because node {nodes} or its Docker "
-            "did not respond in time",
+            f"cannot measure container {', '.join(row.entry.task_id for row in missing)} because node {nodes} or "
+            "its Docker did not respond in time",
             hint="run `cloudless node list` to check the nodes",
         )

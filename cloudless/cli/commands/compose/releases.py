@@ -41,7 +41,7 @@ def history() -> None:
     with options.client() as client:
         verify_target(client, selection, project)
         releases = list_releases(client, namespace, read=options.read())
-    show_list(options, _build_listing(releases, namespace), releases, empty=f"no releases in namespace {namespace}")
+    show_list(options, _build_listing(releases, namespace), releases, empty=f"project {namespace} has no releases")
 
 
 @click.command("rollback", cls=ProjectCommand)
@@ -111,6 +111,7 @@ def _build_listing(releases: Sequence[ReleaseSummary], namespace: str) -> Listin
     from cloudless.cli.output.serialization import format_enum, to_plain
     from cloudless.client.compose.releases.history import describe_change
     from cloudless.client.compose.releases.memory_kills import describe_kills
+    from cloudless.core.identity.identity_uri import describe_actor
     from cloudless.core.text.durations import format_age
     from cloudless.rpc.v1.objects_pb2 import ReleaseStatus
 
@@ -122,7 +123,7 @@ def _build_listing(releases: Sequence[ReleaseSummary], namespace: str) -> Listin
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
         Column("RESTORE POINT", lambda release: _describe_point(release, release.number in restored), optional=True),
         Column("COMMIT", _describe_commit),
-        Column("BY", lambda release: release.created_by or "-"),
+        Column("BY", lambda release: describe_actor(release.created_by) or "-"),
         Column("CHANGES", _summarize_changes),
         Column("WARNING", lambda release: "; ".join(describe_kills(release, namespace)) or "-", optional=True),
         Column("FIELDS", lambda release: "; ".join(describe_change(c) for c in release.changes if c.fields), wide=True),
@@ -154,8 +155,10 @@ def _describe_point(release: ReleaseSummary, is_restored: bool) -> str:
 
 
 def _describe_reason(release: ReleaseSummary) -> str:
+    from cloudless.core.compose.compose_terms import to_compose_terms
+
     notes = () if release.restored_number else release.auto_rollback.notes
-    return "; ".join(filter(None, (release.reason, *notes)))
+    return to_compose_terms("; ".join(filter(None, (release.reason, *notes))))
 
 
 def _summarize_changes(release: ReleaseSummary) -> str:

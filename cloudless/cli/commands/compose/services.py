@@ -34,11 +34,11 @@ if TYPE_CHECKING:
 @click.command("ps", cls=ProjectCommand)
 @services_argument
 @click.option("--all", "-a", "include_ended", is_flag=True, help="Include services that are stopped or have exited.")
-@click.option("--quiet", "-q", is_flag=True, help="Print only the task IDs.")
+@click.option("--quiet", "-q", is_flag=True, help="Print only the container names.")
 @click.option("--services", "only_names", is_flag=True, help="Print only the service names.")
 @format_option
 def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: bool) -> None:
-    """List the tasks of the services and their addresses, followed by the problems that affect the services."""
+    """List the containers of the services and their addresses, followed by the problems that affect the services."""
     from cloudless.cli.compose.output_formats import ROWS, WAITING, list_rows
     from cloudless.cli.compose.preview_hints import select_preview
     from cloudless.cli.output.formats import show_list
@@ -68,7 +68,7 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
             click.echo(name)
         return
     listed = [row for row in rows if row.task or options.output != "name"]
-    show_list(options, ROWS, listed, empty=f"no services are running in namespace {deployed.namespace}")
+    show_list(options, ROWS, listed, empty=f"no services are running in project {deployed.namespace}")
     for line in format_problems(problems, wide=options.output == "wide"):
         from cloudless.core.compose.compose_terms import to_compose_terms  # This loads all manifest fields.
 
@@ -140,10 +140,10 @@ def start(services: tuple[str, ...], wait_timeout: float) -> None:
 @same_project_option
 @wait_option
 def restart(services: tuple[str, ...], no_deps: bool, wait_timeout: float) -> None:
-    """Restart the services by replacing their tasks.
+    """Restart the services by replacing their containers.
 
-    By default, each task stops before its replacement starts. Changes to the Compose files are not applied, but a
-    newer image from `compose build`, `compose pull` or `image push` is deployed as a release.
+    By default, each container stops before its replacement starts. Changes to the Compose files are not applied, but
+    a newer image from `compose build`, `compose pull` or `image push` is deployed as a release.
     """
     from cloudless.client.compose.releases.restart_release import RELEASE_READS
     from cloudless.client.compose.service_startup import restart_services

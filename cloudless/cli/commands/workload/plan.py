@@ -4,22 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.manifests import manifest_options
+from cloudless.cli.output.planned_fields import ACTIONS, list_field_changes
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
-    from cloudless.rpc.v1.workload_pb2 import PlannedField, PlannedTask, PlannedWorkload, SlotDiagnosis
+    from cloudless.rpc.v1.workload_pb2 import PlannedTask, PlannedWorkload, SlotDiagnosis
 
 EXIT_HAS_CHANGES = 1
 """Exit code for a plan with changes. As in Nomad, codes of 2 and above indicate errors."""
-_ACTIONS = {"created": "would be created", "changed": "would be changed"}
 _SHOWN_MAX = 20
-_VALUE_LENGTH_MAX = 100
 
 
 @click.command("plan", cls=Command)
@@ -44,20 +43,20 @@ def plan(manifests: Manifests) -> None:
             read=options.read(),
             review=partial(review_risks, client, (), dry_run=True),
         )
-    if show_plans(planned):
+    if show_plans(planned, _format_plans(planned)):
         raise SystemExit(EXIT_HAS_CHANGES)
 
 
 def show_plans(
     planned: Sequence[PlannedWorkload],
+    lines: Iterable[str],
     *,
-    is_all: bool = True,
     extra_keys: Mapping[str, Mapping[str, object]] | None = None,
 ) -> bool:
     """Print the plan for each workload, and return whether any workload would change.
 
-    Totals are printed only if `is_all` is true, which means that these plans cover all pending changes.
-    `extra_keys` maps the name of a workload to additional keys for its JSON or YAML document.
+    `lines` is the output for humans. `extra_keys` maps the name of a workload to additional keys for its JSON or YAML
+    document.
     """
     from cloudless.cli.output.formats import show_plain
     from cloudless.cli.output.serialization import to_plain
@@ -71,10 +70,8 @@ def show_plans(
         for workload in filter(_has_changes, planned):
             click.echo(f"workload/{_qualified_name(workload)}")
     else:
-        for workload in planned:
-            for line in _format_plan(workload):
-                click.echo(line)
-        click.echo(_summarize(planned) if is_all else "this is only a plan; nothing has been changed yet")
+        for line in lines:
+            click.echo(line)
     return any(_has_changes(workload) for workload in planned)
 
 
@@ -82,14 +79,16 @@ def _qualified_name(planned: PlannedWorkload) -> str:
     return planned.name if planned.namespace == "default" else f"{planned.namespace}/{planned.name}"
 
 
+def _format_plans(planned: Sequence[PlannedWorkload]) -> Iterator[str]:
+    for workload in planned:
+        yield from _format_plan(workload)
+    yield _summarize(planned)
+
+
 def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
-    yield f"workload/{_qualified_name(planned)} {_ACTIONS.get(planned.action, planned.action)}"
-    for field in planned.fields:
-        for path, before, after in _diff_field(field):
-            if planned.action != "changed":
-                yield f"  {path}: {_truncate(after)}"
-            else:
-                yield f"  {path}: {' -> '.join(_shorten_pair(before, after))}"
+    yield f"workload/{_qualified_name(planned)} {ACTIONS.get(planned.action, planned.action)}"
+    for path, change in list_field_changes(planned):
+        yield f"  {path}: {change}"
     for edit in planned.overwritten_edits:
         author = f" by {edit.edited_by}" if edit.edited_by else ""
         yield f"  warning: {edit.field} was edited in the console{author}, and this edit would be overwritten"
@@ -110,56 +109,6 @@ def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
     yield from _format_pending_slots(planned.unplaced)
     for line in planned.waiting:
         yield f"  waiting: {line}"
-
-
-def _diff_field(field: PlannedField) -> list[tuple[str, str, str]]:
-    """Return the changes to a manifest field as (path, old value, new value) tuples.
-
-    A mapping such as `env` produces one tuple for each entry that differs.
-    """
-    import json
-
-    try:
-        before, after = json.loads(field.before or "{}"), json.loads(field.after or "{}")
-    except ValueError:
-        before = after = None
-    if field.path == "ingress":
-        before, after = _index_routes(before), _index_routes(after)
-    if not (isinstance(before, dict) and isinstance(after, dict) and (before or after)):
-        return [(field.path, field.before, field.after)]
-    names = [name for name in dict.fromkeys((*before, *after)) if before.get(name) != after.get(name)]
-
-    def write(values: dict[str, object], name: str) -> str:
-        return json.dumps(values[name], ensure_ascii=False) if name in values else "none"
-
-    separator = " " if field.path == "ingress" else "."
-    return [(f"{field.path}{separator}{name}", write(before, name), write(after, name)) for name in sorted(names)]
-
-
-def _index_routes(routes: Any) -> dict[str, object]:
-    """Index ingress routes by host name and URL path. This prevents an inserted route from making all later routes
-    appear changed.
-    """
-    indexed: dict[str, object] = {}
-    for route in routes or ():
-        hosts = route.pop("hosts", None) or [route.pop("host")]
-        paths = route.pop("paths", None) or [route.pop("path", "/")]
-        indexed |= {host + path: route for host in hosts for path in paths}
-    return indexed
-
-
-def _shorten_pair(before: str, after: str) -> tuple[str, str]:
-    """Truncate the old and new values of a manifest field for display. Long values are shown from just before their
-    first difference.
-    """
-    common_length = next(
-        (index for index, (old_char, new_char) in enumerate(zip(before, after, strict=False)) if old_char != new_char),
-        0,
-    )
-    if max(len(before), len(after)) <= _VALUE_LENGTH_MAX or common_length < _VALUE_LENGTH_MAX // 2:
-        return _truncate(before), _truncate(after)
-    start = common_length - _VALUE_LENGTH_MAX // 5
-    return _truncate(f"…{before[start:]}"), _truncate(f"…{after[start:]}")
 
 
 def _format_pending_slots(unplaced: Iterable[SlotDiagnosis]) -> Iterator[str]:
@@ -213,7 +162,3 @@ def _has_changes(planned: PlannedWorkload) -> bool:
 
 def _format_slots(slots: list[str]) -> str:
     return ", ".join(slots[:_SHOWN_MAX]) + (f" and {len(slots) - _SHOWN_MAX} more" if len(slots) > _SHOWN_MAX else "")
-
-
-def _truncate(value: str) -> str:
-    return value if len(value) <= _VALUE_LENGTH_MAX else value[: _VALUE_LENGTH_MAX - 1] + "…"

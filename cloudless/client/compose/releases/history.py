@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from cloudless.client.compose.deployed_project import read_deployed_project
 from cloudless.client.transport.rpc_catalog import DELETE_RELEASES, LIST_RELEASES
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import name_changes
 from cloudless.core.compose.names import to_object_name
 from cloudless.core.model import ReleaseSource
 from cloudless.errors import CloudlessError, Conflict, RolloutFailed, StoreTimeout
@@ -62,7 +63,7 @@ def delete_releases(client: Client, namespace: str) -> int:
 
 
 def describe_change(change: ServiceChange) -> str:
-    fields = f": {', '.join(change.fields)}" if change.fields else ""
+    fields = f": {', '.join(name_changes(change.fields))}" if change.fields else ""
     return f"{change.service} {change.action}{fields}"
 
 

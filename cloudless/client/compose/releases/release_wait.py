@@ -150,7 +150,7 @@ class ReleaseWait:
         if self._is_restoring_data:
             return is_decided, None, OngoingWork(describe_progress(self._history.data_rollback))
         if not is_decided and (work := self._describe_ongoing_work()):
-            return False, None, OngoingWork("; ".join(filter(None, (to_compose_terms(self._release.reason), work))))
+            return False, None, OngoingWork(to_compose_terms("; ".join(filter(None, (self._release.reason, work)))))
         if rollback.state == pb.AUTO_ROLLBACK_STATE_WAITING:
             reason += f"; if no data is being migrated, run `cloudless compose rollback {self._selection}`"
             return is_decided, None, FailureReason(to_compose_terms(reason))

@@ -23,6 +23,7 @@ from cloudless.client.transport.rpc_catalog import INSPECT_ARTIFACT, RESTORE_REL
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.artifacts.file_index import Index
 from cloudless.core.artifacts.index_encoding import decode_index
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.project_workloads import get_service_name
 from cloudless.core.compose.safeguards.folder_deletions import summarize_paths
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
@@ -169,7 +170,7 @@ def _report_plan(plan: RestoreReleaseResponse, *, dry_run: bool) -> None:
             report(line)
     for note in plan.notes:
         if note not in plan.risks:
-            report(f"note: {note}")
+            report(f"note: {to_compose_terms(note)}")
 
 
 def _build_confirmation(namespace: str, plan: RestoreReleaseResponse) -> Confirmation:

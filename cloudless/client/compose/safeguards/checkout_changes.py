@@ -11,6 +11,7 @@ from cloudless.client.compose.releases.history import format_commit, get_newest_
 from cloudless.core.compose.safeguards.checkout_changes import build_older_commit_risk
 from cloudless.core.compose.safeguards.facts import NewerCommit
 from cloudless.core.compose.safeguards.risk import Risk, RiskKind
+from cloudless.core.identity.identity_uri import describe_actor
 from cloudless.rpc.v1.objects_pb2 import ReleaseSummary
 
 
@@ -71,5 +72,5 @@ def _list_affected(prepared: PreparedProject, releases: Sequence[ReleaseSummary]
 
 
 def _describe_release(release: ReleaseSummary) -> str:
-    author = f" (by {release.created_by})" if release.created_by else ""
+    author = f" (by {describe_actor(release.created_by)})" if release.created_by else ""
     return f"release {release.number}{author}"

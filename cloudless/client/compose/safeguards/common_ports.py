@@ -67,7 +67,7 @@ def plan_with_free_ports(
 
 def _add_free_ports_hint(error: Conflict, ports: Sequence[int]) -> Conflict:
     hint = (
-        f"to free port {_join(ports)} for workloads, an admin must run `{FREE_PORTS_COMMAND}` once. "
+        f"to free port {_join(ports)} for services, an admin must run `{FREE_PORTS_COMMAND}` once. "
         f"Alternatively, {PORT_HINT}"
     )
     return Conflict(error.message, hint=hint, problems=error.problems)

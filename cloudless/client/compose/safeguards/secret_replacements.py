@@ -66,17 +66,17 @@ def _drop_foreign(namespace: str, values: Values, replacements: list[Replacement
     for replacement in (replacement for replacement in replacements if replacement.foreign_users):
         subject, users = f"{replacement.kind.value} {replacement.name}", ", ".join(replacement.foreign_users)
         remedy = (
-            f"to change the value for all workloads, run `cloudless {replacement.kind.value} set {replacement.name} "
+            f"to change the value for all services, run `cloudless {replacement.kind.value} set {replacement.name} "
             f"-n {namespace} -f FILE`"
         )
         if replacement.is_certain:
             raise Conflict(
-                f"{subject} cannot be replaced because workloads outside this project use it: {users}",
+                f"{subject} cannot be replaced because services outside this project use it: {users}",
                 hint=f"rename the {replacement.kind.value} in the Compose file, or set `external: true` to use "
                 f"the existing value in the cluster; {remedy}",
             )
         warn(
-            f"skipped updating {subject}: workloads outside this project use it ({users}), and cloudless "
+            f"skipped updating {subject}: services outside this project use it ({users}), and cloudless "
             f"cannot check whether the value has changed; {remedy}"
         )
         del storable[replacement.kind, replacement.name]

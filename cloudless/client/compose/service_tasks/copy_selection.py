@@ -52,8 +52,8 @@ def select_tasks(
         tasks = [*get_running_replicas(client, workload, index), *tasks]
     if arguments.is_upload and arguments.local_path == STREAM and len(tasks) > 1:
         raise Conflict(
-            f"cannot copy standard input to {len(tasks)} tasks of service {arguments.service}, because the input can "
-            "be read only once",
+            f"cannot copy standard input to {len(tasks)} containers of service {arguments.service}, because the input "
+            "can be read only once",
             hint="select a replica with --index, or copy a local path",
         )
     return tasks if arguments.is_upload else tasks[:1]
@@ -63,7 +63,8 @@ def require_reachable_replicas(replicas: Iterable[ServiceTask]) -> None:
     """Raise AgentUnreachable if an upload to all replicas has skipped a task that may be running."""
     if unreachable := [entry.id for entry in replicas if entry.task.state == "UNKNOWN"]:
         raise AgentUnreachable(
-            f"the files were not copied to task {', '.join(unreachable)} because its node or Docker is unavailable",
+            f"the files were not copied to container {', '.join(unreachable)} because its node or Docker is "
+            "unavailable",
             hint="run `cloudless status` to see why the node is unavailable, or select a replica with --index",
         )
 

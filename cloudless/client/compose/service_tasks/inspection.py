@@ -49,7 +49,7 @@ class ServiceUsage(NamedTuple):
 def list_service_processes(client: Client, tasks: Sequence[ServiceTask]) -> Iterator[ServiceProcess]:
     for task in select_running(tasks):
         if not _is_container(task):
-            warn(f"skipped task {task.id} because it is a process task, not a container")
+            warn(f"skipped {task.id} because it is a process, not a container")
             continue
         try:
             yield from (ServiceProcess(task, columns) for columns in list_processes(client, task.id))
@@ -86,7 +86,10 @@ def read_service_usage(
     response = read_task_usage(client, namespace)
     used_nodes = {entry.node_id for entry in response.tasks if entry.workload in services}
     if warn_if_silent and (silent := sorted(used_nodes.intersection(response.silent_node_ids))):
-        warn(f"the usage of the tasks on node {', '.join(silent)} is unknown because the node did not respond in time")
+        warn(
+            f"the usage of the containers on node {', '.join(silent)} is unknown because the node did not respond "
+            "in time"
+        )
     idle = services.keys() - {entry.workload for entry in response.tasks} if include_idle else ()
     unknown = (
         ReadTaskUsageResponse.Entry(workload=name, usage=Usage(cpu_millicores=-1, memory_bytes=-1)) for name in idle

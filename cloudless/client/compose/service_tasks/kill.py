@@ -32,7 +32,7 @@ def kill_services(client: Client, workloads: Sequence[Workload], signal: str, ti
         send_signal(client, entry.id, signal)
     if unreachable := [entry.id for entry in tasks if entry.task.state == "UNKNOWN"]:
         raise AgentUnreachable(
-            f"signal {signal} was sent to {len(running)} task(s), but not to task {', '.join(unreachable)}",
+            f"signal {signal} was sent to {len(running)} container(s), but not to container {', '.join(unreachable)}",
             hint="run `cloudless status` to see why the node is unavailable",
         )
     return list(dict.fromkeys(entry.service for entry in running))

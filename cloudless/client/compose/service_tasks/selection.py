@@ -44,7 +44,7 @@ def select_running(tasks: Iterable[ServiceTask]) -> list[ServiceTask]:
     tasks = list(tasks)
     for entry in tasks:
         if entry.task.state == "UNKNOWN":
-            warn(f"skipped task {entry.id} because node {entry.task.desired.node_id} or its Docker is unavailable")
+            warn(f"skipped container {entry.id} because node {entry.task.desired.node_id} or its Docker is unavailable")
     return [entry for entry in tasks if entry.task.state == "RUNNING"]
 
 
@@ -54,7 +54,7 @@ def get_running_replicas(client: Client, workload: AnyWorkload, number: int | No
     if not tasks:
         replica = "" if number is None else f" with index {number}"
         raise NotFound(
-            f"service {get_service_name(workload)} has no running task{replica}",
+            f"service {get_service_name(workload)} has no running container{replica}",
             hint="run `cloudless compose ps --all` to see the state of the services",
         )
     return [entry for entry in tasks if not entry.task.desired.run] or tasks

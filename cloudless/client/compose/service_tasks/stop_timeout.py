@@ -47,7 +47,7 @@ def send_stop_timeout(
             except AgentUnreachable as error:
                 if not timeout.is_minimum:
                     raise
-                warn(f"task {entry.id} keeps its `stop_grace_period`: {error.message}")
+                warn(f"container {entry.id} keeps its `stop_grace_period`: {error.message}")
         elif state == "UNKNOWN" and not dry_run:
             node = desired.node_id
-            warn(f"task {entry.id} keeps its `stop_grace_period` because node {node} or its Docker is unavailable")
+            warn(f"container {entry.id} keeps its `stop_grace_period` because node {node} or its Docker is unavailable")

@@ -20,14 +20,27 @@ SETTLE_S = 1.5
 _STAYS_PENDING = "the cluster continues by itself once you have removed the cause"
 
 
+class OutageNotice:
+    """The line that names the limit of a wait for an unavailable node."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._expires_s = time.monotonic() + timeout_s
+        self._is_due = not math.isinf(timeout_s)
+
+    def report_once(self) -> None:
+        if self._is_due:
+            self._is_due = False
+            limit = format_duration(max(1, math.ceil(self._expires_s - time.monotonic())))
+            report(f"a node is unavailable, so this command waits for up to {limit}; --wait-timeout sets the limit")
+
+
 class WaitCauses:
     """The causes in one wait, keyed by `namespace/name`."""
 
     def __init__(self, timeout_s: float, *, outlook: str = _STAYS_PENDING) -> None:
         self._outlook = outlook
         self._settle_s = min(SETTLE_S, timeout_s / 2)
-        self._expires_s = time.monotonic() + timeout_s
-        self._has_reported_limit = math.isinf(timeout_s)
+        self._outage_notice = OutageNotice(timeout_s)
         self._since_s: dict[str, tuple[str, float]] = {}
         self._causes: dict[str, RolloutWait] = {}
 
@@ -36,10 +49,8 @@ class WaitCauses:
         if name not in self._since_s or self._since_s[name][0] != wait.reason:
             self._since_s[name] = wait.reason, now_s
         self._causes[name] = wait if now_s - self._since_s[name][1] >= self._settle_s else RolloutWait()
-        if self._causes[name].reason == WaitReason.NODE_UNAVAILABLE.code and not self._has_reported_limit:
-            self._has_reported_limit = True
-            limit = format_duration(max(1, math.ceil(self._expires_s - now_s)))
-            report(f"a node is unavailable, so this command waits for up to {limit}; --wait-timeout sets the limit")
+        if self._causes[name].reason == WaitReason.NODE_UNAVAILABLE.code:
+            self._outage_notice.report_once()
 
     def add_cause(self, progress: str, response: GetRolloutResponse) -> str:
         """Append the cause to a description of a workload's progress, unless the description already has it."""

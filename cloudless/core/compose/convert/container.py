@@ -141,7 +141,8 @@ def _convert_isolation(draft: ManifestDraft) -> None:
         path, _, options = mount.value.partition(":")
         draft.put_entry("tmpfs", path.rstrip("/"), options, mount)
     draft["oom_kill_disable"].allow(
-        False, otherwise="disabling the OOM killer is not supported: a task that exceeds its memory limit is killed"
+        False,
+        otherwise="disabling the OOM killer is not supported: a container that exceeds its memory limit is killed",
     )
 
 

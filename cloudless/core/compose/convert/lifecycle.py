@@ -101,7 +101,7 @@ def _convert_restart(draft: ManifestDraft, *, stack: bool) -> None:
     if delay := policy["delay"]:
         draft.put("restartPolicy.backoff", to_seconds(delay.value) or 1, delay)
     policy["window"].mark_different(
-        "`window` is ignored: a task always counts as successfully started after it has run for one minute"
+        "`window` is ignored: a container always counts as successfully started after it has run for one minute"
     )
 
 
@@ -125,9 +125,9 @@ def _convert_healthcheck(draft: ManifestDraft, check: ComposeSetting, *, stack: 
     draft.put("readinessProbe", probe, check["test"], check["disable"])
     for key, field in (("interval", "period"), ("timeout", "timeout"), ("retries", "failureThreshold")):
         check[key].accept(f"becomes spec.readinessProbe.{field}", f"readinessProbe.{field}")
-    check["start_period"].accept("a task is not ready until it has passed its first health check")
+    check["start_period"].accept("a container is not ready until it has passed its first health check")
     check["start_interval"].accept(
-        "`start_interval` is not needed, because health checks already run more frequently while a task is starting"
+        "`start_interval` is not needed, because health checks already run more frequently while a container starts"
     )
     start_period_s = to_seconds(check["start_period"].value)
     if stack:
@@ -158,11 +158,12 @@ def _convert_update(draft: ManifestDraft, update: ComposeSetting) -> None:
     elif action.value == "continue":
         draft.put("rollout.autoRollback", False)
         action.mark_different(
-            "the failure action `continue` is replaced with `pause`, because an update always stops when tasks fail"
+            "the failure action `continue` is replaced with `pause`, because an update always stops when containers "
+            "fail"
         )
     else:
         action.reject("must be `rollback`, `pause` or `continue`")
     ratio = update["max_failure_ratio"]
     if ratio.value:
-        ratio.mark_different("`max_failure_ratio` is treated as 0, because an update always stops when tasks fail")
+        ratio.mark_different("`max_failure_ratio` is treated as 0, because an update always stops when containers fail")
     ratio.accept("matches the default behavior")

@@ -69,9 +69,13 @@ def _report_healthcheck(draft: ManifestDraft, check: ComposeSetting) -> None:
     for key in ("start_period", "start_interval"):
         check[key].mark_minor_difference(_STARTUP_CHECKS)
     if (check["retries"].value or 0) > THRESHOLD_MAX:
-        check["retries"].mark_minor_difference(f"a healthy task becomes unready after {THRESHOLD_MAX} failed checks")
+        check["retries"].mark_minor_difference(
+            f"a healthy container becomes unready after {THRESHOLD_MAX} failed checks"
+        )
     if "livenessProbe" in draft.spec:
-        check["test"].mark_minor_difference("this project is a stack file, so unhealthy tasks restart, as in Swarm")
+        check["test"].mark_minor_difference(
+            "this project is a stack file, so unhealthy containers restart, as in Swarm"
+        )
 
 
 def _report_container(draft: ManifestDraft) -> None:

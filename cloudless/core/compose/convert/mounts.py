@@ -268,7 +268,7 @@ def _read_shared(mount: ComposeSetting, fields: Fields) -> bool:
     elif shared and not isinstance(shared.value, bool):
         shared.reject("must be true or false")
     elif fields.get("persistent") or _is_drive(fields):
-        shared.accept("`shared: true` allows multiple tasks to write to the volume")
+        shared.accept("`shared: true` allows multiple containers to write to the volume")
         return bool(shared.value)
     else:
         shared.mark_no_effect("this setting has no effect, because it only applies to named and anonymous volumes")

@@ -52,7 +52,7 @@ def convert_network(draft: ManifestDraft, address_uses: AddressUses, facts: Depl
     if endpoints.value == "dnsrr":
         endpoints.mark_different(
             "the endpoint mode `dnsrr` is replaced with `vip`: the service name resolves to one virtual IP address, "
-            "not to the addresses of the individual tasks"
+            "not to the addresses of the individual containers"
         )
     else:
         endpoints.allow("vip", otherwise="must be vip or dnsrr")

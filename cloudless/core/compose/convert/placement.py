@@ -141,11 +141,11 @@ def _convert_spread(draft: ManifestDraft, spread: ComposeSetting) -> None:
     elif topology in ("zone", "region"):
         draft.put("placement.spreadTopology", topology)
         spread.mark_different(
-            f"tasks are spread across nodes according to the {topology} setting of each node's agent",
+            f"containers are spread across nodes according to the {topology} setting of each node's agent",
             "placement.spreadTopology",
         )
     else:
         spread.reject(
-            "this spread preference is not supported: tasks can only be spread by node, node.labels.zone or "
+            "this spread preference is not supported: containers can only be spread by node, node.labels.zone or "
             "node.labels.region"
         )

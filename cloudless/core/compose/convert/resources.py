@@ -60,8 +60,8 @@ def _convert_memory(draft: ManifestDraft, resources: ComposeSetting) -> None:
         draft.put("resources.limits.memory", to_size_quantity(int(limit)), *settings)
     swap = draft["memswap_limit"]
     if swap and limit and float(swap.value) != limit:
-        swap.mark_different("this setting is not applied: a task with a memory limit does not use swap")
-    swap.accept("this setting has no effect, because tasks with a memory limit never use swap")
+        swap.mark_different("this setting is not applied: a container with a memory limit does not use swap")
+    swap.accept("this setting has no effect, because containers with a memory limit never use swap")
     settings = (resources["reservations"]["memory"], draft["mem_reservation"])
     request = _first_positive_value(settings) or min(
         DEFAULT_MEMORY_REQUEST_BYTES, limit or DEFAULT_MEMORY_REQUEST_BYTES
@@ -85,7 +85,7 @@ def _convert_gpus(draft: ManifestDraft, devices: ComposeSetting) -> None:
     runtime = draft["runtime"]
     if runtime.value == "nvidia":
         count = count or 1
-        runtime.mark_different(f"the task gets exclusive use of {count} GPU(s)", "resources.requests.gpu")
+        runtime.mark_different(f"the container gets exclusive use of {count} GPU(s)", "resources.requests.gpu")
     else:
         runtime.allow(
             "runc", otherwise="this runtime is not supported: containers use the container engine's default runtime"
@@ -114,7 +114,7 @@ def _count_gpus(request: ComposeSetting) -> int:
         )
     requested = max(int(request["count"].value or 0), len(request["device_ids"].value or ()))
     request.mark_different(
-        f"the node automatically selects {requested or 1} GPU(s) and reserves them for this task",
+        f"the node automatically selects {requested or 1} GPU(s) and reserves them for this container",
         "resources.requests.gpu",
     )
     return requested or 1

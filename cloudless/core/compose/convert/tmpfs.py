@@ -44,7 +44,7 @@ def convert_tmpfs_volume(draft: ManifestDraft, mount: ComposeSetting, declared: 
         draft.put_entry("tmpfs", path, options, setting)
     mount["volume"]["nocopy"].accept("a tmpfs is initially empty")
     mount["source"].mark_different(
-        "each task gets its own empty tmpfs, into which the image's files at the target path are not copied",
+        "each container gets its own empty tmpfs, into which the image's files at the target path are not copied",
         f"tmpfs.{path}",
     )
 

@@ -10,22 +10,22 @@ from cloudless.core.compose.convert.manifest_draft import ManifestDraft
 
 _WINDOWS_ONLY_KEYS = ("cpu_count", "cpu_percent", "credential_spec")
 _SKIPPED_KEYS = {
-    "blkio_config": "block I/O cannot be limited or weighted, so all tasks share disk bandwidth equally",
-    "cpuset": "tasks cannot be pinned to CPU cores; use `cpus` to limit CPU usage",
-    "mem_swappiness": "swappiness cannot be configured, and a task with a memory limit never uses swap",
+    "blkio_config": "block I/O cannot be limited or weighted, so all containers share disk bandwidth equally",
+    "cpuset": "containers cannot be pinned to CPU cores; use `cpus` to limit CPU usage",
+    "mem_swappiness": "swappiness cannot be configured, and a container with a memory limit never uses swap",
 }
 _REJECTED_KEYS = {
-    "cgroup_parent": "the agent chooses each task's cgroup; set limits with deploy.resources instead",
-    "cpu_rt_period": "tasks cannot use real-time scheduling",
-    "cpu_rt_runtime": "tasks cannot use real-time scheduling",
+    "cgroup_parent": "the agent chooses each container's cgroup; set limits with deploy.resources instead",
+    "cpu_rt_period": "containers cannot use real-time scheduling",
+    "cpu_rt_runtime": "containers cannot use real-time scheduling",
     "device_cgroup_rules": "list each device in `devices` instead",
-    "mac_address": "each task gets a new MAC address; use `network_mode: host` to use the node's MAC address",
+    "mac_address": "each container gets a new MAC address; use `network_mode: host` to use the node's MAC address",
     "models": "define a regular service that serves the AI model instead",
     "post_start": "move the `post_start` command to the entrypoint or to a dependent service",
     "pre_stop": "move the `pre_stop` command to a stop signal handler in the entrypoint",
     "provider": "replace the `provider` section with an `image`, so that the service runs as a regular container",
     "storage_opt": "the size of a container's file system cannot be limited",
-    "use_api_socket": "mount /var/run/docker.sock instead to access Docker on the task's node",
+    "use_api_socket": "mount /var/run/docker.sock instead to access Docker on the container's node",
 }
 
 

@@ -64,7 +64,7 @@ def _list_task_lookups(drafts: Mapping[str, ManifestDraft]) -> Iterator[str]:
     for name in sorted(users.keys() & drafts.keys()):
         yield (
             f"service {', '.join(users[name])} uses the DNS name `tasks.{name}`, which works only in Docker Swarm; use "
-            f"`{name}` instead to connect to a single task"
+            f"`{name}` instead to connect to a single container"
         )
 
 

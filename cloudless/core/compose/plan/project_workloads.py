@@ -47,7 +47,7 @@ class ProjectWorkloads(Generic[W]):
         """Return the service that `exec --at` copies. Raises NotFound."""
         if not self.services:
             raise NotFound(
-                f"cannot copy service {service}, because no Compose project is deployed in namespace {self.namespace}",
+                f"cannot copy service {service}, because project {self.namespace} is not deployed",
                 hint="run `cloudless compose up` and repeat the command, or find the backups with "
                 f"`cloudless backup list -n {self.namespace}` and get their files with `cloudless backup download`",
             )
@@ -57,7 +57,7 @@ class ProjectWorkloads(Generic[W]):
         """Return the given services in dependency order, or all services if none are given. Raises NotFound."""
         if not self.services:
             raise NotFound(
-                f"no Compose project is deployed in namespace {self.namespace}",
+                f"project {self.namespace} is not deployed",
                 hint="run `cloudless compose up` to deploy the project, or `cloudless compose ls` to list the "
                 "deployed projects",
             )

@@ -29,7 +29,7 @@ def require_no_orphan_writer(desired: DesiredProject, observed: ObservedProject)
             if shared := new & _list_workload_writes(orphan):
                 name = orphan.record.name
                 raise Conflict(
-                    f"service {service} and orphaned workload {name} (no longer in the project) would both write to "
+                    f"service {service} and orphaned service {name} (no longer in the project) would both write to "
                     f"{min(shared)}",
                     hint=f"to replace {name}, run `cloudless up --remove-orphans`, which does not delete its data",
                 )

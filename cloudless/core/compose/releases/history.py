@@ -239,7 +239,7 @@ def plan_history_deletion(view: View, namespace: str) -> Change | None:
         return None
     if services := list_services(view, namespace):
         raise Conflict(
-            f"cannot delete the releases in namespace {namespace}, because service {', '.join(services)} is deployed",
+            f"cannot delete the releases of project {namespace}, because service {', '.join(services)} is deployed",
             hint="run `cloudless compose down -v` to remove the services, their volumes and the releases",
         )
     numbers = [release.number for release in project.releases]

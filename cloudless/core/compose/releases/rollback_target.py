@@ -23,7 +23,7 @@ def select_target(view: View, project: ComposeProjectRecord, number: int) -> tup
     number = number or _select_default(view, project)
     summary = next((release for release in project.releases if release.number == number), None)
     if summary is None:
-        raise NotFound(f"the project in namespace {project.namespace} has no release {number}", hint=_SELECT_HINT)
+        raise NotFound(f"project {project.namespace} has no release {number}", hint=_SELECT_HINT)
     if (release := find_release(view, project.namespace, number)) is None:
         raise Conflict(
             f"cannot restore release {number}, because its services were too large to store or cannot be decoded",
@@ -41,7 +41,7 @@ def _select_default(view: View, project: ComposeProjectRecord) -> int:
     *earlier, newest = project.releases
     if not list_services(view, project.namespace):
         raise Conflict(
-            f"cannot roll back, because no service is deployed in namespace {project.namespace}",
+            f"cannot roll back, because project {project.namespace} has no deployed service",
             hint=f"to deploy the newest release again, select it (`--to {newest.number}`)",
         )
     if newest.restored_number:
@@ -50,8 +50,7 @@ def _select_default(view: View, project: ComposeProjectRecord) -> int:
         )
     if not (candidates := exclude_reverted(earlier)):
         raise NotFound(
-            f"cannot roll back, because the project in namespace {project.namespace} has no release before release "
-            f"{newest.number}",
+            f"cannot roll back, because project {project.namespace} has no release before release {newest.number}",
             hint="change the Compose files and run `cloudless compose up`",
         )
     return next((release for release in candidates if release.status is ReleaseStatus.HEALTHY), candidates[0]).number

@@ -44,7 +44,7 @@ def test_a_wait_that_needs_a_user_stops_with_the_exit_code_of_a_timeout_and_chan
     serve(coordinator, pending(wait=CONFLICT))
     done = run(coordinator, *command, "--wait-timeout", "3600")
     assert (done.exit_code, has_written(coordinator), "timed out" in done.stderr) == (3, False, False)
-    assert "workload shop/web cannot continue: n1 has a leftover copy" in done.stderr
+    assert " shop/web cannot continue: n1 has a leftover copy" in done.stderr
     assert "adopt it" in done.stderr
 
 
@@ -111,7 +111,7 @@ def test_a_backoff_does_not_repeat_the_error_of_the_task(coordinator):
     backoff = {"reason": "restart-backoff", "message": "task web-1 terminated (no such path)"}
     serve(coordinator, pending(wait=backoff, hindrances=["1 task: no such path"]))
     text = run(coordinator, *START, "--wait-timeout", "0.2").stderr
-    assert ("1 task: no such path" in text, "terminated" in text) == (True, False)
+    assert ("1 container: no such path" in text, "terminated" in text) == (True, False)
 
 
 @pytest.mark.usefixtures("_no_delay")

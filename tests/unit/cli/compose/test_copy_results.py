@@ -54,7 +54,7 @@ def test_an_upload_that_misses_a_replica_is_an_error(compose, respond):
     respond(STARTED, FINISHED, states=("RUNNING", "UNKNOWN"))
     stderr = compose("cp", "file", "web:/data", code=3).stderr
     assert "copied file to web-0:/data" in stderr
-    assert "not copied to task web-1" in stderr
+    assert "not copied to container web-1" in stderr
     compose("cp", "--index", "1", "file", "web:/data")
 
 

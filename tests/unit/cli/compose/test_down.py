@@ -52,8 +52,18 @@ def test_an_offline_node_that_delays_the_removal_is_named(coordinator):
     coordinator.answer(rpc_catalog.LIST_TASKS, rpc_catalog.LIST_TASKS.response(tasks=tasks))
     nodes = [{"id": name, "phase": "OFFLINE", "info": {"executors": ["docker"]}} for name in ("n1", "n2")]
     coordinator.answer(rpc_catalog.LIST_NODES, rpc_catalog.LIST_NODES.response(nodes=nodes))
-    assert "removing db (node n2 is offline)" in run(coordinator, "compose", "down", "--wait-timeout", "0.1").stderr
+    output = run(coordinator, "compose", "down", "--wait-timeout", "0.1").stderr
+    assert "removing db (node n2 is offline)" in output
+    assert output.count("this command waits for up to 1.0s") == 1
     assert "being removed (node n2 is offline)" in run(coordinator, "compose", "up", "-d").stderr
+
+
+def test_a_slow_removal_names_the_grace_period(coordinator):
+    hold(coordinator, service("db", stop_grace_s=30))
+    coordinator.answer(rpc_catalog.DELETE_WORKLOAD, rpc_catalog.DELETE_WORKLOAD.response())
+    down = ("compose", "-p", "shop", "down", "--wait-timeout", "0.1")
+    assert "removing db (grace period: 30s)" in run(coordinator, *down).stderr
+    assert "removing db (grace period: 1s)" in run(coordinator, *down, "-t", "1").stderr
 
 
 def test_with_a_file_only_its_own_services_and_volumes_go_also_if_it_has_refused_lines(coordinator):
@@ -173,6 +183,6 @@ def test_a_mistyped_project_is_named_with_a_similar_one_and_a_repeated_down_succ
     compose("up", "-d")
     done = run(coordinator, "compose", "-p", "shopp", "down")
     assert (done.exit_code, list(cluster.workloads)) == (0, [("shop", "web")])
-    assert "nothing to remove, because namespace shopp has no Compose project; did you mean shop?" in done.stderr
+    assert "nothing to remove, because project shopp is not deployed; did you mean shop?" in done.stderr
     compose("down")
-    assert "the project has no services to remove" in compose("down").stderr
+    assert "project shop has no services to remove" in compose("down").stderr

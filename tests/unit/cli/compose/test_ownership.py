@@ -136,7 +136,7 @@ def test_a_new_directory_without_git_is_confirmed_before_it_changes_a_service(co
     checkout("runner", FIRST)
     compose("up", "-d")
     checkout("bob", {**FIRST, "db": {**DB, "environment": {"POSTGRES_DB": "wiki"}}})
-    assert "Namespace: shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
+    assert "Project:   shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
     compose("up", "-d", stdin="y\n")
     write(FIRST, volumes={"data": None})
     compose("up", "-d")

@@ -62,7 +62,7 @@ def test_a_service_with_a_secret_may_change(coordinator):
     done = run(coordinator, "compose", "plan", "db")
     assert done.stdout.splitlines()[:2] == [
         "cannot check whether secret key has changed; it would be updated if it has",
-        "workload/shop/db may change",
+        "db may change",
     ]
     assert (done.exit_code, has_written(coordinator)) == (1, False)
 
@@ -76,7 +76,7 @@ def test_a_secret_is_compared_if_the_cluster_supports_it(coordinator, is_equal, 
 
 def test_a_secret_that_is_not_stored_yet_changes_its_service(coordinator):
     coordinator.answer(rpc_catalog.LIST_SECRETS, secret_pb2.ListSecretsResponse())
-    assert "workload/shop/db would be changed" in run(coordinator, "compose", "plan", "db").stdout
+    assert "db would be changed" in run(coordinator, "compose", "plan", "db").stdout
 
 
 @pytest.mark.parametrize("changes_template", [True, False])
@@ -86,20 +86,39 @@ def test_the_plan_shows_the_services_that_restart_with_a_changed_dependency(coor
     assert ("front would be restarted" in run(coordinator, "compose", "plan", "web").stdout) is changes_template
 
 
-@pytest.mark.parametrize(
-    ("starts", "first_step"),
-    [([], ""), ([{"slot": 0}], "; in the first step, tasks: 1 to start, 0 to stop, 0 pending")],
-)
-def test_the_summary_names_the_services_whose_tasks_are_replaced(coordinator, starts, first_step):
-    proxy = {"namespace": "shop", "name": "proxy", "action": "changed", "changes_template": True, "starts": starts}
-    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[proxy]))
-    assert f"(all tasks of proxy would be replaced{first_step})" in run(coordinator, "compose", "plan", "proxy").stdout
+def test_the_plan_has_the_words_and_keys_of_compose(coordinator):
+    fields = [
+        {"path": "env", "before": '{"MODE": "a"}', "after": '{"MODE": "b"}'},
+        {"path": "resources.limits.memory", "before": "64Mi", "after": "1Gi"},
+    ]
+    starts = [{"slot": slot, "node_id": "n1"} for slot in (0, 1)]
+    unplaced = [{"slot": 2, "text": "no node fits the task"}]
+    plans = [
+        {"name": "web", "action": "changed", "starts": starts, "unplaced": unplaced},
+        {"name": "front", "action": "unchanged"},
+        {"name": "proxy", "action": "changed", "changes_template": True, "starts": starts, "fields": fields},
+    ]
+    coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=plans))
+    assert run(coordinator, "compose", "plan", "front", "proxy").stdout.splitlines() == [
+        "web would be changed",
+        "  2 containers would start on n1",
+        "  1 container could not start: no node fits the container",
+        "proxy would be changed",
+        '  environment.MODE: "a" -> "b"',
+        "  mem_limit: 64Mi -> 1Gi",
+        "  its containers would be replaced",
+        "this is only a plan; nothing has been changed yet",
+    ]
+
+
+def test_a_plan_without_changes_is_one_line(coordinator):
+    assert run(coordinator, "compose", "plan", "proxy").stdout == "plan: nothing would change\n"
 
 
 def test_overwritten_console_edits_are_reported(coordinator):
     edits = [{"field": "env.MODE", "edited_by": "person/ann"}]
     plan = {"namespace": "shop", "name": "web", "action": "changed", "overwritten_edits": edits}
     coordinator.answer(rpc_catalog.PLAN_WORKLOAD, workload_pb2.PlanWorkloadResponse(workloads=[plan]))
-    assert "env.MODE was edited in the console by person/ann" in run(coordinator, "compose", "plan", "web").stdout
+    assert "environment.MODE was edited in the console by ann," in run(coordinator, "compose", "plan", "web").stdout
     (document,) = json.loads(run(coordinator, "compose", "plan", "web", "-o", "json").stdout)
     assert document["overwrittenEdits"] == [{"field": "env.MODE", "editedBy": "person/ann"}]

@@ -19,9 +19,12 @@ from tests.unit.cli.compose.releases_fixtures import HISTORY, answer_apply, answ
 
 
 def test_history_lists_the_releases_without_a_compose_file(coordinator, compose):
-    coordinator.answer(rpc_catalog.LIST_RELEASES, HISTORY)
+    history = release_pb2.ListReleasesResponse(releases=HISTORY.releases)
+    history.releases[0].created_by = "person/ann"
+    coordinator.answer(rpc_catalog.LIST_RELEASES, history)
     _, newest, oldest = compose("-p", "shop", "history").stdout.splitlines()
     assert (newest.split()[:2], newest.split()[-3:]) == (["2", "FAILED"], ["ann", "changed", "web"])
+    assert "web changed: environment" in compose("-p", "shop", "history", "-o", "wide").stdout
     assert oldest.endswith("deployed before releases were recorded")
     assert json.loads(compose("-p", "shop", "history", "-o", "json").stdout)[0]["reason"] == "web keeps crashing"
 

@@ -25,7 +25,7 @@ def test_a_value_that_a_foreign_workload_uses_is_not_replaced(compose, cluster, 
     add_foreign_user(cluster, kind)
     write_project(folder, kind, "dev")
     for command in (("up", "-d", "--yes"), ("plan",), ("run", "web", "true")):
-        assert "workloads outside this project use it: postgres" in compose(*command, code=5).stderr
+        assert "services outside this project use it: postgres" in compose(*command, code=5).stderr
     write_project(folder, kind, "production")
     compose("up", "-d")
     assert getattr(cluster, kind)[KEY] == [b"production"]
@@ -53,7 +53,7 @@ def test_a_user_at_a_terminal_confirms_the_replacement_of_a_secret(compose, clus
     compose("up", "-d")
     compose("up", "-d")
     write_project(folder, "secrets", "dev")
-    assert "Namespace: shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
+    assert "Project:   shop\nContinue anyway?" in compose("up", "-d", stdin="n\n", code=130).stderr
     compose("up", "-d", stdin="y\n")
     assert cluster.secrets[KEY] == [b"production", b"dev"]
 

@@ -35,8 +35,8 @@ def start(coordinator, condition, crashing):
 def test_a_crash_is_a_failure_and_is_waited_out_only_beside_what_still_runs(coordinator, condition, is_waited_for):
     done = start(coordinator, condition, "restarted 5 times")
     assert done.exit_code == 10
-    verb = "keep" if is_waited_for else "are"
-    assert f"the tasks of workload shop/web {verb} crashing (restarted 5 times)" in done.stderr
+    subject = "web keeps" if is_waited_for else "the containers of service shop/web are"
+    assert f"{subject} crashing (restarted 5 times)" in done.stderr
     assert ("for the state 'running'" in done.stderr) is is_waited_for
 
 
@@ -148,7 +148,7 @@ def test_the_wait_ends_when_the_remaining_services_depend_on_a_failed_service(co
     coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: answers[request.name])
     done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "30")
     assert (done.exit_code, "timed out" in done.stderr) == (10, False)
-    assert "shop/web cannot start because these dependencies failed: redis" in done.stderr
+    assert "web cannot start because these dependencies failed: redis" in done.stderr
     assert all(cause in done.stderr for cause in failure.values())
 
 
@@ -165,7 +165,7 @@ def test_only_the_failed_dependency_is_reported_as_failed(coordinator):
     coordinator.answer(rpc_catalog.GET_ROLLOUT, lambda request: answers[request.name])
     done = run(coordinator, "compose", "-p", "shop", "start", "--wait-timeout", "30")
     assert (done.exit_code, "db failed" in done.stderr, "web failed" in done.stderr) == (10, True, False)
-    assert "shop/web cannot start because these dependencies failed: db" in done.stderr
+    assert "web cannot start because these dependencies failed: db" in done.stderr
     assert "`cloudless compose logs db`" in done.stderr
     assert "workload restart" not in done.stderr
 

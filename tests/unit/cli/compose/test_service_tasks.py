@@ -62,7 +62,7 @@ def test_the_long_timeout_option_extends_but_never_shortens_a_grace_period(compo
 def test_an_unreachable_agent_does_not_fail_the_long_timeout_option(compose, coordinator, shop, monkeypatch):
     monkeypatch.setattr(AgentUnreachable, "retryable", False)  # The client would retry for the whole timeout.
     coordinator.answer(rpc_catalog.SET_TASK_STOP_TIMEOUT, AgentUnreachable("no connection"))
-    assert "task db-0 keeps its `stop_grace_period`" in compose("down", "--timeout", "120").stderr
+    assert "container db-0 keeps its `stop_grace_period`" in compose("down", "--timeout", "120").stderr
     assert not shop
 
 
@@ -90,7 +90,7 @@ def test_another_signal_is_sent_without_stopping_the_service(compose, coordinato
 
 def test_a_signal_that_cannot_reach_a_task_is_an_error(compose, deploy):
     deploy([service("web")], [task("web", state="UNKNOWN")])
-    assert "but not to task web-0" in compose("kill", "-s", "HUP", code=3).stderr
+    assert "but not to container web-0" in compose("kill", "-s", "HUP", code=3).stderr
 
 
 def test_rm_asks_and_removes_only_stopped_services(compose, shop, monkeypatch):
@@ -139,7 +139,7 @@ def test_top_has_the_columns_of_docker_compose(compose, coordinator, shop):
 def test_top_fails_if_the_node_of_a_task_is_unavailable(compose, deploy):
     deploy([service("web")], [task("web", state="UNKNOWN")])
     done = compose("top", code=3)
-    assert "cannot list the processes of task web-0" in done.stderr
+    assert "cannot list the processes of container web-0" in done.stderr
     assert "no service is running" not in done.output
 
 
@@ -172,7 +172,7 @@ def test_port_prints_a_published_port_or_a_host_port(compose, deploy):
     assert compose("port", "web", "53/udp").stdout == "192.0.2.1:5353\n"
     assert "such as 80 or 53/udp" in compose("port", "web", "80/http", code=2).stderr
     assert "80/tcp, 53/udp, 81/tcp" in compose("port", "web", "82", code=4).stderr
-    assert "no running task with index 2" in compose("port", "--index", "2", "web", "80", code=4).stderr
+    assert "no running container with index 2" in compose("port", "--index", "2", "web", "80", code=4).stderr
 
 
 def test_port_explains_why_a_sidecar_or_an_internal_service_publishes_nothing(compose, deploy):
@@ -213,7 +213,7 @@ def test_a_single_stats_sample_combines_the_responses_of_slow_nodes(compose, coo
 def test_a_single_stats_sample_fails_only_if_a_running_task_has_no_values(compose, coordinator, deploy):
     deploy([service("db"), service("web")], [task("db", state="STARTING"), task("web")])
     coordinator.answer(rpc.READ_TASK_USAGE, usage_response(db=-1, web=-1))
-    assert "cannot measure task web-0 because node n1" in compose("stats", "--no-stream", code=3).stderr
+    assert "cannot measure container web-0 because node n1" in compose("stats", "--no-stream", code=3).stderr
     compose("stats", "--no-stream", "db")
 
 

@@ -19,7 +19,7 @@ def refusal(coordinator, *words):
 def test_a_renamed_service_does_not_start_beside_its_old_self(coordinator, words):
     write({"postgres": DB, "web": {"image": "x", "depends_on": ["postgres"]}}, volumes={"data": None})
     hold(coordinator, service("db", volumes=[DATA]), volumes=["data"])
-    assert "postgres and orphaned workload db (no longer in the project) would both write to volume data" in refusal(
+    assert "postgres and orphaned service db (no longer in the project) would both write to volume data" in refusal(
         coordinator, *words
     )
 

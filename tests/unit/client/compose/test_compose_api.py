@@ -65,7 +65,7 @@ def test_a_project_is_deployed_listed_and_removed(compose, fake, messages, tmp_p
     compose.down("shop")
     assert (state.workloads, state.volume_names()) == ({}, ["data"])
     assert messages[-1].startswith("kept volume data and its data")
-    with pytest.raises(NotFound, match="no Compose project is deployed in namespace shop"):
+    with pytest.raises(NotFound, match="project shop is not deployed"):
         compose.ps("shop")
     with pytest.raises(NotFound, match="cannot copy service db") as caught:
         compose.exec("shop", "db", ["true"], at=60)

@@ -323,7 +323,7 @@ async def test_a_rollback_without_a_clear_target_is_rejected(tmp_path):
         with pytest.raises(Conflict, match="release 2 was deployed in the meantime"):
             await shop.roll_back(number=1, if_newest_number=1)
         await shop.remove("web", "worker")
-        with pytest.raises(Conflict, match="no service is deployed"):
+        with pytest.raises(Conflict, match="has no deployed service"):
             await shop.roll_back()
         await shop.roll_back(number=2)
         assert sorted(shop.map_running()) == ["web", "worker"]

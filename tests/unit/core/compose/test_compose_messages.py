@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.core.compose.compose_terms import to_compose_terms
+from cloudless.core.compose.compose_terms import name_field, to_compose_terms
 from cloudless.core.compose.convert.inputs_and_outputs import DeployedService
 from cloudless.core.compose.plan.conversion import list_conversion_notes
 from cloudless.errors import InvalidSpec
@@ -66,6 +66,36 @@ def test_an_error_names_one_compose_key(tmp_path, lines, key, expected):
 )
 def test_only_manifest_fields_are_replaced(message, expected):
     assert to_compose_terms(message) == (expected or message)
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        ("the tasks of workload shop/web are crashing", "the containers of service shop/web are crashing"),
+        ("task web-abcd2345 keeps the old task's port", "container web-abcd2345 keeps the old container's port"),
+        ("2 tasks wait until workload tasks is ready", "2 containers wait until service tasks is ready"),
+        ("the container of task web-abcd2345 fills the disk", "container web-abcd2345 fills the disk"),
+        ("tasks keeps crashing in the tasks/ folder, the tasks.py file and the task-runner", None),
+        ("failed to create task for container: failed to create shim task: OCI runtime create failed", None),
+        ('run `cloudless workload logs shop/web`; the check printed "no tasks"', None),
+    ],
+)
+def test_nouns_are_replaced_but_names_commands_and_quotations_are_not(message, expected):
+    assert to_compose_terms(message) == (expected or message)
+
+
+@pytest.mark.parametrize(
+    ("path", "key"),
+    [
+        ("env.MODE", "environment.MODE"),
+        ("env.image", "environment.image"),
+        ("readinessProbe.period", "healthcheck.interval"),
+        ("image (pushed)", "image"),
+        ("ingress shop.test/", "ingress shop.test/"),
+    ],
+)
+def test_a_changed_field_is_named_by_its_compose_key(path, key):
+    assert name_field(path) == key
 
 
 @pytest.mark.parametrize("form", ["cron: %s", "schedule: {cron: %s}", "- %s"])

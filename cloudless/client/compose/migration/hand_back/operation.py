@@ -192,8 +192,8 @@ class _HandBack:
             raise Conflict(f"another command started service {active} during the hand-back", hint=hint)
         for name in self._plan.destinations:
             if users := volumes[name].task_ids:
-                hint = f"stop the workload of that task, and {_REPEAT}"
-                raise Conflict(f"cannot hand back volume {name}, because task {users[0]} still uses it", hint=hint)
+                hint = f"stop the service of that container, and {_REPEAT}"
+                raise Conflict(f"cannot hand back volume {name}, because container {users[0]} still uses it", hint=hint)
         return deployed, volumes
 
     def _require_unchanged_sources(self) -> None:

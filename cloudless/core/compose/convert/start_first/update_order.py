@@ -17,13 +17,13 @@ def convert_update_order(draft: ManifestDraft) -> None:
     mounts = [mount for mount in draft.spec.get("volumes", ()) if _is_shared_with_replacement(mount)]
     if "sidecarOf" in draft.spec or draft.spec.get("mode") == "PER_NODE":
         kind = "a service that joins another service" if "sidecarOf" in draft.spec else "a global service"
-        order.mark_different(f"the old task of {kind} always stops before its replacement starts")
+        order.mark_different(f"the old container of {kind} always stops before its replacement starts")
     elif not mounts:
         return
     elif reason := _find_conflict(draft):
         rollout = draft.spec["rollout"]
         rollout["maxSurge"], rollout["maxUnavailable"] = 0, rollout["maxSurge"]
-        order.mark_different(f"the old task stops first, because {reason}")
+        order.mark_different(f"the old container stops first, because {reason}")
     else:
         draft.put("rollout.overlapVolumes", True)
 
@@ -39,7 +39,7 @@ def _find_conflict(draft: ManifestDraft) -> str:
     The agent detects databases too, but it cannot see a second server on another node that uses the same network drive.
     """
     if draft.spec.get("hostNetwork"):
-        return "both tasks would listen on the same ports of the node that stores the service's volumes"
+        return "both containers would listen on the same ports of the node that stores the service's volumes"
     argv = (*draft.spec.get("command", ()), *draft.spec.get("args", ()))
     is_database = starts_database_server(str(draft.spec.get("image", "")), argv)
     if is_database:

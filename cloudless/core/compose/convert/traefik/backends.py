@@ -56,7 +56,9 @@ def _report_option(option: str, setting: ComposeSetting) -> None:
         case ["loadbalancer", "sticky", "cookie", attribute] if attribute in _COOKIE_ATTRIBUTES:
             setting.mark_different(_FIXED_ATTRIBUTES)
         case ["loadbalancer", "healthcheck", *_]:
-            setting.mark_different("the proxy does not check tasks itself; use the service's `healthcheck` instead")
+            setting.mark_different(
+                "the proxy does not check containers itself; use the service's `healthcheck` instead"
+            )
         case _:
             setting.reject(
                 "this option is not supported: only the port, the scheme and the sticky cookie of a Traefik service "
