@@ -73,7 +73,9 @@ PROJECTS: Listing[ProjectSummary] = Listing(
     plain=asdict,
     columns=[
         Column("NAME", lambda project: project.name),
-        Column("NAMESPACE", lambda project: project.namespace),
+        Column(
+            "NAMESPACE", lambda project: "-" if project.namespace == project.name else project.namespace, optional=True
+        ),
         Column("SERVICES", lambda project: str(project.services)),
         Column("RUNNING", lambda project: str(project.running)),
         Column("DEPLOYED BY", lambda project: project.deployed_by or "-"),

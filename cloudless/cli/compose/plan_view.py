@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from cloudless.cli.output.planned_fields import ACTIONS, list_field_changes
-from cloudless.core.compose.compose_terms import name_field, to_compose_terms
+from cloudless.cli.output.planned_fields import ACTIONS, format_change, list_field_changes
+from cloudless.core.compose.compose_terms import has_compose_key, name_field, to_compose_terms
 from cloudless.core.identity.identity_uri import describe_actor
 from cloudless.rpc.v1.workload_pb2 import PlannedTask, PlannedWorkload, SlotDiagnosis
+
+_UNSET_VALUES = ("null", "0Mi", "0m")
 
 
 def format_plan(
@@ -27,8 +29,7 @@ def format_plan(
 
 def _describe_service(planned: PlannedWorkload, *, is_wide: bool) -> Iterator[str]:
     if is_wide or planned.action != "created":  # The fields of a new service would only repeat the Compose file.
-        for path, change in list_field_changes(planned):
-            yield f"{name_field(path)}: {change}"
+        yield from _describe_fields(planned, is_wide=is_wide)
     for edit in planned.overwritten_edits:
         author = f" by {describe_actor(edit.edited_by)}" if edit.edited_by else ""
         yield f"warning: {name_field(edit.field)} was edited in the console{author}, and this edit would be overwritten"
@@ -37,6 +38,17 @@ def _describe_service(planned: PlannedWorkload, *, is_wide: bool) -> Iterator[st
         yield f"interruption: the service is unavailable during the update, because {reason}"
     yield from _describe_containers(planned)
     yield from _describe_unplaced(planned.unplaced)
+
+
+def _describe_fields(planned: PlannedWorkload, *, is_wide: bool) -> Iterator[str]:
+    """A mapping consists of manifest fields, so it is shown only if the user has written it in `x-cloudless`."""
+    for path, before, after in list_field_changes(planned):
+        has_mapping = any(value.startswith(('{"', '[{"')) for value in (before, after))
+        if has_mapping and has_compose_key(path) and not is_wide:
+            yield f"{name_field(path)}: changed; use `-o wide` to show the values"
+        else:
+            old, new = ("none" if value in _UNSET_VALUES else value for value in (before, after))
+            yield f"{name_field(path)}: {format_change(planned, old, new)}"
 
 
 def _describe_containers(planned: PlannedWorkload) -> Iterator[str]:

@@ -13,11 +13,13 @@ ACTIONS = {"created": "would be created", "changed": "would be changed"}
 _VALUE_LENGTH_MAX = 100
 
 
-def list_field_changes(planned: PlannedWorkload) -> Iterator[tuple[str, str]]:
-    """Yield the path of each field with its new value, which follows the old value if the workload changes."""
+def list_field_changes(planned: PlannedWorkload) -> Iterator[tuple[str, str, str]]:
     for field in planned.fields:
-        for path, before, after in _diff_field(field):
-            yield path, " -> ".join(_shorten_pair(before, after)) if planned.action == "changed" else _truncate(after)
+        yield from _diff_field(field)
+
+
+def format_change(planned: PlannedWorkload, before: str, after: str) -> str:
+    return " -> ".join(_shorten_pair(before, after)) if planned.action == "changed" else _truncate(after)
 
 
 def _diff_field(field: PlannedField) -> list[tuple[str, str, str]]:

@@ -383,7 +383,7 @@ class _StartupTracker:
             return f"cannot start ({last_crash})"
         self.start_failure_hints.pop(name, None)
         if name not in self._output_reported:
-            report(f"{self.service_of[name]} is crashing ({last_crash})")
+            report(f"{self.service_of[name]} is crashing ({to_compose_terms(last_crash)})")
             self._report_output(name)
         self.crashing[name] = f"{self.service_of[name]} keeps crashing ({last_crash})"
         return f"crashing ({last_crash})"

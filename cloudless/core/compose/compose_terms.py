@@ -131,6 +131,11 @@ def name_changes(fields: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(_find_key(parts, _KEYS | _CHANGES) or parts[0] for parts in paths))
 
 
+def has_compose_key(path: str) -> bool:
+    """Return False for a field that is set in `x-cloudless`."""
+    return bool(_find_key(re.split(r"[.\[ ]", path), _KEYS | _CHANGES))
+
+
 def name_field(path: str) -> str:
     """Return the Compose key of a field or of one of its entries, such as `environment.MODE` for `env.MODE`."""
     keys = _KEYS | _CHANGES | _DETAILS

@@ -308,7 +308,7 @@ def show_plan(params: Mapping[str, Any]) -> bool:
         click.echo(step, err=is_for_programs)
     services = {manifest["metadata"]["name"]: service for service, manifest in prepared.conversion.manifests.items()}
     if not is_for_programs:
-        warn_about_services({workload_plan.name: workload_plan.warnings for workload_plan in workload_plans})
+        warn_about_services({services.get(planned.name, planned.name): planned.warnings for planned in workload_plans})
     extra_keys = {name: to_placement_document(placements[service]) for name, service in services.items()}
     lines = format_plan(workload_plans, services, has_steps=bool(steps), is_wide=current().output == "wide")
     has_changes = show_plans(workload_plans, lines, extra_keys=extra_keys)

@@ -10,7 +10,7 @@ import click
 
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.manifests import manifest_options
-from cloudless.cli.output.planned_fields import ACTIONS, list_field_changes
+from cloudless.cli.output.planned_fields import ACTIONS, format_change, list_field_changes
 
 if TYPE_CHECKING:
     from cloudless.client.operations.manifests.files import Manifests
@@ -87,8 +87,8 @@ def _format_plans(planned: Sequence[PlannedWorkload]) -> Iterator[str]:
 
 def _format_plan(planned: PlannedWorkload) -> Iterator[str]:
     yield f"workload/{_qualified_name(planned)} {ACTIONS.get(planned.action, planned.action)}"
-    for path, change in list_field_changes(planned):
-        yield f"  {path}: {change}"
+    for path, before, after in list_field_changes(planned):
+        yield f"  {path}: {format_change(planned, before, after)}"
     for edit in planned.overwritten_edits:
         author = f" by {edit.edited_by}" if edit.edited_by else ""
         yield f"  warning: {edit.field} was edited in the console{author}, and this edit would be overwritten"

@@ -212,7 +212,7 @@ def parse_namespace(namespace: str) -> str:
 def _get_project(view: View, namespace: str, if_newest_number: int) -> ComposeProjectRecord:
     if (project := find_project(view, namespace)) is None:
         raise NotFound(
-            f"cannot roll back, because namespace {namespace} has no earlier release of a Compose project",
+            f"cannot roll back, because project {namespace} has no earlier release",
             hint="run `cloudless compose ls` to list the deployed projects",
         )
     if if_newest_number not in (0, newest_number := project.releases[-1].number):

@@ -89,7 +89,8 @@ def test_the_plan_shows_the_services_that_restart_with_a_changed_dependency(coor
 def test_the_plan_has_the_words_and_keys_of_compose(coordinator):
     fields = [
         {"path": "env", "before": '{"MODE": "a"}', "after": '{"MODE": "b"}'},
-        {"path": "resources.limits.memory", "before": "64Mi", "after": "1Gi"},
+        {"path": "resources.limits.memory", "before": "0Mi", "after": "1Gi"},
+        {"path": "readinessProbe", "before": "null", "after": '{"initialDelay": 0}'},
     ]
     starts = [{"slot": slot, "node_id": "n1"} for slot in (0, 1)]
     unplaced = [{"slot": 2, "text": "no node fits the task"}]
@@ -105,7 +106,8 @@ def test_the_plan_has_the_words_and_keys_of_compose(coordinator):
         "  1 container could not start: no node fits the container",
         "proxy would be changed",
         '  environment.MODE: "a" -> "b"',
-        "  mem_limit: 64Mi -> 1Gi",
+        "  mem_limit: none -> 1Gi",
+        "  healthcheck: changed; use `-o wide` to show the values",
         "  its containers would be replaced",
         "this is only a plan; nothing has been changed yet",
     ]
