@@ -48,7 +48,8 @@ def warn_about_errors(response: pb.ListVolumeBackupsResponse) -> None:
         if error := _get_wal_error(info):
             warn(f"the write-ahead log of {subject} is not being archived: {error}")
         for noun, operation in _get_operations(info).items():
-            if operation.error and not _has_newer_target(info, response):
+            is_superseded = noun == "backup" and _has_newer_target(info, response)
+            if operation.error and not is_superseded:
                 warn(f"the last {noun} of {subject} {_describe_failure(operation)}: {operation.error}")
     for warning in sorted({info.target_warning for info in response.repositories} - {""}):
         warn(warning)

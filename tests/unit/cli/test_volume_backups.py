@@ -487,12 +487,20 @@ def test_a_backup_for_which_redis_did_not_save_is_marked(coordinator, run):
 
 
 @pytest.mark.parametrize(("other_volume", "state"), [("db", "OLD-TARGET"), ("uploads", "DISABLED")])
-def test_failures_in_a_target_that_the_volume_no_longer_uses_are_no_warning(coordinator, run, other_volume, state):
-    old = {"volume": "db", "target": "node:h1", "backup": {"error": "timed out"}}
+def test_a_failed_backup_in_a_target_that_the_volume_no_longer_uses_is_no_warning(
+    coordinator, run, other_volume, state
+):
+    old = {
+        "volume": "db",
+        "target": "node:h1",
+        "backup": {"error": "timed out"},
+        "verification": {"error": "unreadable"},
+    }
     repositories = [
         {"repository": old, "state": "DISABLED"},
         {"repository": {"volume": other_volume, "target": "offsite"}, "state": "ACTIVE"},
     ]
     answer(coordinator, rpc.LIST_VOLUME_BACKUPS, repositories=repositories)
-    assert ("timed out" in run("backup list").stderr) == (state == "DISABLED")
+    warnings = run("backup list").stderr
+    assert ("timed out" in warnings, "unreadable" in warnings) == (state == "DISABLED", True)
     assert run("backup status").stdout.splitlines()[1].split()[4] == f"{state},"
