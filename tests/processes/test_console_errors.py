@@ -187,9 +187,9 @@ def test_a_user_bound_to_namespaces_sees_rollout_progress(browser: Any) -> None:
         page.wait_for_selector("td >> text=completed")
         go(page, "workloads/default/work-1")
         made.events = [{"id": "1", "atMs": "1", "kind": "WorkloadScaled", "subject": "workload/default/work-1"}]
-        page.wait_for_selector("td >> text=WorkloadScaled")
+        page.wait_for_selector("td >> text=service scaled")
         go(page, "workloads/secret/work-1")
-        page.wait_for_selector("text=You can only access workloads in these namespaces: default.")
+        page.wait_for_selector("text=You can only access services in these projects: default.")
         assert page.locator(".problem:visible").count() == 0
         page.context.close()
 

@@ -19,14 +19,26 @@ const KEYS = new Map(Object.entries({
   "noNetwork": "network_mode: none",
   "placement": "deploy.placement",
   "placement.nodeSelector": "deploy.placement.constraints",
+  "preDeploy": "pre_start",
   "readinessProbe": "healthcheck",
+  "readinessProbe.exec": "healthcheck.test",
+  "readinessProbe.failureThreshold": "healthcheck.retries",
+  "readinessProbe.period": "healthcheck.interval",
+  "readinessProbe.startPeriod": "healthcheck.start_period",
   "replicas": "deploy.replicas",
   "resources": "deploy.resources",
   "resources.limits.cpu": "cpus",
   "resources.limits.memory": "mem_limit",
   "resources.limits.pids": "pids_limit",
+  "resources.requests": "deploy.resources.reservations",
+  "resources.requests.cpu": "deploy.resources.reservations.cpus",
   "restartPolicy": "restart",
+  "restartPolicy.backoff": "deploy.restart_policy.delay",
+  "restartPolicy.maxRetries": "deploy.restart_policy.max_attempts",
+  "restartPolicy.policy": "restart",
   "rollout.autoRollback": "deploy.update_config.failure_action",
+  "rollout.minReady": "deploy.update_config.monitor",
+  "rollout.pauseDuration": "deploy.update_config.delay",
   "securityContext.capabilities.add": "cap_add",
   "securityContext.options": "security_opt",
   "securityContext.privileged": "privileged",
@@ -37,6 +49,7 @@ const KEYS = new Map(Object.entries({
   "shmSize": "shm_size",
   "stopGrace": "stop_grace_period",
   "stopSignal": "stop_signal",
+  "volumes.folder": "mounted files",
   "workingDir": "working_dir",
 }));
 
@@ -45,7 +58,7 @@ const KEYS = new Map(Object.entries({
  * @param {string} path
  */
 export function toComposeKey(path) {
-  const parts = path.split(".");
+  const parts = path.replaceAll("[]", "").split(".");
   for (let length = parts.length; length > 0; length -= 1) {
     const key = KEYS.get(parts.slice(0, length).join("."));
     if (key) return [key, ...parts.slice(length)].join(".");

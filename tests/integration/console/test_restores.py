@@ -88,10 +88,10 @@ def test_streamed_postgresql_is_restored_to_a_second_and_the_restore_is_undone(t
     assert page.locator("#zone").inner_text() == f"Times in {ZONE}"
     click(page, "Restore")
     submit(page, "Review changes", {f"Time in {ZONE}": format_local(second + 3600)})
-    wait_for_text(page, re.compile(f"future time; it is now {format_local(second)[:10]} .* enter an earlier time"))
+    wait_for_text(page, re.compile(f"future time; it is now {format_local(second)[:10]} .* select an earlier time"))
     new_name = "Restore as a new volume (optional)"
     submit(page, "Review changes", {f"Time in {ZONE}": format_local(second), new_name: "data"})
-    wait_for_text(page, "its own name – enter another name")
+    wait_for_text(page, "its own name – choose another name")
     assert audit(page, "restore form") == []
     submit(page, "Review changes", {new_name: ""})
     click(page, "Back")
@@ -138,7 +138,7 @@ def test_volumes_that_were_restored_together_return_together_even_from_an_undele
     page = open_volume(team)
     click(page, "Restore")
     submit(page, "Review changes")
-    wait_for_text(page, "are restored together, unless you select “Only this volume”")
+    wait_for_text(page, "are restored together, unless you restore only one volume")
     submit(page, "Restore")
     close_after(page, "The data of data, uploads was restored from backup")
     assert read() == ["old", "old"]
