@@ -12,7 +12,7 @@ const FIELDS = [
   { name: "route", label: "Route", type: "select" },
   { name: "status", label: "Status", placeholder: "5xx, 404", maxlength: 60 },
   { name: "slowerThanMs", label: "Slower than (ms)", inputmode: "decimal", maxlength: 12 },
-  { name: "id", label: "Request ID", type: "search", maxlength: 100 },
+  { name: "id", label: "Request ID", type: "search", placeholder: "In all projects", maxlength: 1000 },
   { name: "range", label: "Time range", type: "select", options: RANGES },
   { name: "from", label: "From", type: "datetime-local", step: 1 },
   { name: "to", label: "To", type: "datetime-local", step: 1 },
@@ -20,6 +20,9 @@ const FIELDS = [
 
 /** @param {string} text */
 const splitStatuses = (text) => text.toLowerCase().split(/[\s,]+/).filter(Boolean);
+
+/** Remove the label of an error page or a header from a pasted ID. @param {string} text */
+const parseId = (text) => text.toLowerCase().replace(/^.*request[\s-]id:?\s*/, "");
 
 export class RequestFilters {
   /** Only an edit replaces a value, because a local time is ambiguous when the clocks go back.
@@ -59,11 +62,15 @@ export class RequestFilters {
     this.refresh();
   }
 
-  /** The parameters of `GET /v1/requests`. The range includes the whole of its last second. */
+  /**
+   * The parameters of `GET /v1/requests`. The range includes the whole of its last second. An ID is searched in all of
+   * the user's projects, unless a service is selected.
+   */
   get parameters() {
     const { workload, route, status, slowerThanMs, id, range, from, to } = this.values;
+    const scope = id && !workload ? { allNamespaces: true } : { namespace: this.#namespace, workloads: workload };
     return {
-      namespace: this.#namespace, workloads: workload, route, statuses: splitStatuses(status), id: id.toLowerCase(),
+      ...scope, route, statuses: splitStatuses(status), id: parseId(id),
       slowerThanMs: Number(slowerThanMs) || undefined,
       sinceMs: Number(range) ? Date.now() - 1000 * Number(range) : Math.max(0, Number(from)) || undefined,
       untilMs: Number(to) ? Math.max(0, Number(to)) + 1000 : undefined,
@@ -77,7 +84,7 @@ export class RequestFilters {
       return "Enter the status as a code such as 404, or as a class such as 5xx.";
     }
     if (!/^\d*(\.\d+)?$/.test(slowerThanMs)) return "Enter the duration as a number of milliseconds, such as 500.";
-    if (id && !ID_PATTERN.test(id.toLowerCase())) {
+    if (id && !ID_PATTERN.test(parseId(id))) {
       return "Enter at least the first 8 characters of the proxy's request ID, such as 3f2a9c1e.";
     }
     return to && Number(from) >= Number(to) + 1000 ? "The time range ends before it starts." : "";

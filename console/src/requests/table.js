@@ -18,7 +18,7 @@ const CAUSES = {
   "maintenance": "The proxy showed the maintenance page.",
 };
 
-/** @type {{title: string, kind: string, cell: (request: RequestLine) => unknown}[]} */
+/** @type {{title: string, kind: string, cell: (request: RequestLine, shownNamespace: string) => unknown}[]} */
 const COLUMNS = [
   { title: "Time", kind: "time", cell: ({ timeMs }) => h("time", {}, moment(timeMs)) },
   { title: "Method", kind: "method", cell: ({ method }) => visitorText(method) },
@@ -45,19 +45,25 @@ function renderStatus({ status, cause }) {
   ];
 }
 
-/** @param {RequestLine} request */
-function renderTask(request) {
-  const { taskId, workload } = request;
+/** @param {RequestLine} request @param {string} shownNamespace */
+function renderTask(request, shownNamespace) {
+  const { namespace, taskId, workload } = request;
   const title = `Show the output of this ${taskId ? "container" : "service"} around the request`;
-  return workload && h("a", { href: outputHref(request), title }, taskId || workload);
+  return workload && [
+    h("a", { href: outputHref(request), title }, taskId || workload),
+    namespace !== shownNamespace && h("span", {}, ` in project ${namespace}`),
+  ];
 }
 
 export class RequestTable {
   /** @type {Map<RequestLine, HTMLElement>} */
   #rows = new Map();
   #body = h("tbody");
+  #namespace;
 
-  constructor() {
+  /** @param {string} namespace The requests of other projects name their project. */
+  constructor(namespace) {
+    this.#namespace = namespace;
     const headers = COLUMNS.map(({ title, kind }) => h("th", { scope: "col", class: kind }, title));
     this.element = h("div", { class: "databox" },
       h("table", { class: "requests", "aria-label": "Requests" }, h("thead", {}, h("tr", {}, headers)), this.#body));
@@ -66,7 +72,8 @@ export class RequestTable {
   /** @param {RequestLine[]} requests */
   show(requests) {
     const previous = this.#rows;
-    this.#rows = new Map(requests.map((request) => [request, previous.get(request) ?? renderRow(request)]));
+    this.#rows = new Map(requests.map((request) =>
+      [request, previous.get(request) ?? renderRow(request, this.#namespace)]));
     for (const [request, row] of previous) if (!this.#rows.has(request)) row.remove();
     let next = this.#body.firstChild;
     for (const row of this.#rows.values()) {
@@ -78,7 +85,7 @@ export class RequestTable {
   }
 }
 
-/** @param {RequestLine} request */
-function renderRow(request) {
-  return h("tr", {}, COLUMNS.map(({ kind, cell }) => h("td", { class: kind }, cell(request))));
+/** @param {RequestLine} request @param {string} shownNamespace */
+function renderRow(request, shownNamespace) {
+  return h("tr", {}, COLUMNS.map(({ kind, cell }) => h("td", { class: kind }, cell(request, shownNamespace))));
 }

@@ -29,7 +29,6 @@ export function requestsView({ store }, { namespace }, values, saveValues) {
 class RequestViewer {
   /** It is null while a filter is invalid. @type {RequestFeed | null} */
   #feed = null;
-  #table = new RequestTable();
   #notices = h("div", { class: "stack" });
   #empty = h("div", { class: "stack" });
   #phase = h("span", { role: "status" });
@@ -37,12 +36,14 @@ class RequestViewer {
   #follow = h("input", { type: "checkbox", checked: true, on: { change: () => this.#toggleFollow() } });
   #olderButton = button("Show older requests", () => this.#showOlder());
   #namespace;
+  #table;
   #filters;
   #unsubscribe;
 
   /** @param {Context["store"]} store @param {string} namespace @param {(values: Values) => void} saveValues */
   constructor(store, namespace, saveValues) {
     this.#namespace = namespace;
+    this.#table = new RequestTable(namespace);
     this.#filters = new RequestFilters(store, namespace, () => {
       saveValues(this.#filters.values);
       this.#load();
@@ -129,8 +130,8 @@ function describeOmissions(omissions, hasMoreGaps) {
 function describeEmpty(namespace, values, hasOmissions) {
   const clear = linkButton("Clear filters", requestsHref(namespace, {}));
   if (values.id) {
-    return emptyState("No request with this ID matches. It may belong to another project, or be older than the log, " +
-      "which covers up to seven days.", clear);
+    const scope = values.workload ? "this service" : "any project that you can access";
+    return emptyState(`No request with this ID matches in ${scope}. The log covers up to seven days.`, clear);
   }
   if (Object.values(values).some(Boolean)) return emptyState("No request matches these filters.", clear);
   if (hasOmissions) return emptyState("No requests are available.");

@@ -62,8 +62,12 @@ def test_a_viewer_finds_a_request_and_the_output_around_it(team, tmp_path):
     see(main, "No request with this ID matches")
     page.get_by_role("link", name="Clear filters").click()
     see(table, "/users")
-    page.get_by_label("Request ID").fill(f" {failed_id.upper()} ")
+    page.get_by_label("Request ID").fill(f" Request ID: {failed_id.upper()} ")
     see_paths(page, "/checkout")
+    admin = team.open(f"projects/payroll/logs?view=requests&id={failed_id}")
+    see(admin.get_by_role("row", name="/checkout"), "in project shop")
+    assert audit(admin, "request of another project") == []
+    admin.close()
 
     table.get_by_role("link").click()
     see(page.get_by_role("log"), '"GET /checkout HTTP/1.1" 500')
