@@ -22,8 +22,8 @@ const REFRESH_MS = 30_000;
 export class RouteTraffic {
   /** It says why figures are missing. */
   warnings = h("div", { class: "stack" });
-  /** @type {Map<string, Traffic | undefined>} */
-  #trafficByUrl = new Map();
+  /** It is null until the first read has ended. @type {Map<string, Traffic | undefined> | null} */
+  #trafficByUrl = null;
 
   /** @param {string} namespace @param {() => void} onChange */
   constructor(namespace, onChange) {
@@ -45,6 +45,7 @@ export class RouteTraffic {
 
   /** @param {Route} route */
   render({ url, namespace, workload }) {
+    if (!this.#trafficByUrl) return h("span", { class: "dim" }, "Loading…");
     const traffic = this.#trafficByUrl.get(url);
     if (!traffic) return h("span", { class: "dim" }, "No data");
     const { windowS, requestsPerMinute, errorPercent, p50Ms, p95Ms, partial } = traffic;

@@ -147,7 +147,11 @@ def test_a_point_of_a_route_links_to_its_requests(team):
 
     assert audit(page, "route graphs") == []
 
+    held = []
+    page.route("**/v1/ingress?*traffic=true*", lambda route: held.append(route), times=1)
     go(page, "projects/shop/routes")
+    page.get_by_role("row", name="shop.test").get_by_text("Loading…").wait_for()
+    held[0].fallback()
     page.get_by_role("row", name="shop.test").get_by_text("median 10 s+, p95 10 s+").wait_for()
     assert audit(page, "route traffic") == []
     assert page.complaints == []
