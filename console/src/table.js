@@ -90,7 +90,8 @@ export class Table {
     this._none = h("p", { class: "none", hidden: true });
     this._above = this._spacer();
     this._below = this._spacer();
-    this._bar = h("div", { class: "tablebar" }, this._filter, this._count);
+    this._overflow = h("span", { class: "dim overflow-hint", hidden: true }, "Scroll sideways for more columns →");
+    this._bar = h("div", { class: "tablebar" }, this._filter, this._count, this._overflow);
     this.element = h("div", {}, this._bar, this._box, this._none);
   }
 
@@ -150,6 +151,8 @@ export class Table {
     if (held && held.isConnected && !held.contains(document.activeElement)) held.querySelector("a")?.focus();
     if (!rows.has(this._active)) this._active = rows.keys().next().value ?? null;
     for (const [id, row] of rows) if (row.link) row.link.tabIndex = id === this._active ? 0 : -1;
+    // Phones show a scroll bar only during scrolling.
+    this._overflow.hidden = this._box.scrollWidth <= this._box.clientWidth;
   }
 
   // Return a row element for each item. Rows of the previous call are reused if their keys match.

@@ -24,6 +24,8 @@ _RUN_AXE = """async () => (await axe.run({resultTypes: ['violations'], iframes: 
   .map(({id, nodes}) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`)"""
 _OVERFLOWS = """() => [document.documentElement, ...document.querySelectorAll('dialog[open]')]
   .some((element) => element.scrollWidth > element.clientWidth)"""
+_HINTS_MATCH_OVERFLOW = """() => [...document.querySelectorAll('.listbox:not([hidden])')].every((box) =>
+  box.scrollWidth > box.clientWidth === box.parentElement.querySelector('.overflow-hint').checkVisibility())"""
 # The rows of a grid are selected with the arrow keys, so their links are not in the tab order.
 _FIND_KEYBOARD_FAULTS = """() => {
   const scope = document.querySelector('dialog[open]') ?? document;
@@ -58,6 +60,7 @@ def audit(page, name):
         faults += page.evaluate(_RUN_AXE)
         if page.evaluate(_OVERFLOWS):
             faults.append(f"the content is wider than {width} pixels")
+        page.wait_for_function(_HINTS_MATCH_OVERFLOW)
     page.keyboard.press("Shift")
     faults += page.evaluate(_FIND_KEYBOARD_FAULTS)
     if page.locator("img, marquee").count():
