@@ -1,6 +1,7 @@
 // Select the view from the URL fragment. A route is a pattern such as "/nodes/:id". The view is recreated when the path
 // changes, but not when only the query string changes. The query string stores the view's filter and sort order.
 
+import { ask } from "./dialog.js";
 import { LazyView } from "./ui/lazy.js";
 
 export class Router {
@@ -9,7 +10,21 @@ export class Router {
     Object.assign(this, { _outlet: outlet, _routes: routes, _context: context, _onRoute: onRoute });
     this._view = null;
     this._path = null;
-    addEventListener("hashchange", () => this._view && this.show(true));
+    addEventListener("hashchange", ({ oldURL }) => this._view && this._navigate(oldURL));
+  }
+
+  // A change of the fragment cannot be canceled. If the view has a warning, the router therefore adds the old URL to the
+  // history again, and goes back to the new one when the user confirms.
+  _navigate(oldUrl) {
+    const warning = read().path !== this._path && !this._mayLeave && this._view.getLeaveWarning();
+    this._mayLeave = false;
+    if (!warning) return this.show(true);
+    history.pushState(null, "", oldUrl);
+    const run = () => {
+      this._mayLeave = true;
+      history.back();
+    };
+    return ask({ title: "Leave this page?", text: warning, verb: "Leave", danger: true, run });
   }
 
   async show(moved = false) {

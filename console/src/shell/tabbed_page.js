@@ -14,5 +14,6 @@ export function tabbedPage({ title, header, tabs, hrefOf }, context, parts, valu
   const view = new LazyView(current.view, context, parts, values);
   const page = new Page(`${current.title} – ${title}`, header, navigation, view.element);
   page.take = (next) => view.take(next);
+  page.getLeaveWarning = () => view.getLeaveWarning();
   return page.also(() => view.end());
 }

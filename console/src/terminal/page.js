@@ -41,7 +41,8 @@ export function terminalTab({ store }, { namespace }, { workload } = {}) {
     unsubscribe();
     session.end();
   };
-  return { title, element: panel({ title, description }, session.element), end };
+  const element = panel({ title, description }, session.element);
+  return { title, element, end, getLeaveWarning: () => session.getLeaveWarning() };
 }
 
 export function terminalPage({ access }, { id }) {
@@ -53,5 +54,5 @@ export function terminalPage({ access }, { id }) {
   }
   const session = new TerminalSession({ read: () => id });
   fill(element, header, h("p", { class: "dim" }, description), session.element);
-  return { title: `${title} – ${id}`, element, end: () => session.end() };
+  return { title: `${title} – ${id}`, element, end: () => session.end(), getLeaveWarning: () => session.getLeaveWarning() };
 }

@@ -36,6 +36,10 @@ export class TerminalSession {
 
   get isRunning() { return Boolean(this._connection); }
 
+  getLeaveWarning() {
+    return this.isRunning ? "The terminal is still connected. If you leave, its commands stop." : "";
+  }
+
   end() {
     removeEventListener("beforeunload", this._warnBeforeUnload);
     this._connection?.close();

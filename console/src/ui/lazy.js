@@ -31,6 +31,8 @@ export class LazyView {
 
   get loaded() { return this._view?.loaded; }
 
+  getLeaveWarning() { return this._view?.getLeaveWarning?.(); }
+
   take(values) { this.ready.then(() => this._ended || this._view?.take?.(values)); }
 
   end() {

@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 
 from tests.docker_engine import IMAGE
 from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.page_audit import audit
 from tests.integration.console.team import SHARED_CONSOLE_CLUSTER
 from tests.integration.console_page import SHOWN_MS, go
 
@@ -57,8 +58,16 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     enter("sleep 4711 & stty raw -echo; echo paste$((1+1)); head -c 700000 | wc -c | sed s/^/got/", "paste2")
     page.evaluate("() => frames[0].terminal.paste('x'.repeat(700000))")
     see(screen, "got700000")
+
+    terminal_url = page.url
+    for leave in (page.go_back, page.get_by_role("link", name="Logs", exact=True).click):
+        leave()
+        see(page.get_by_role("dialog"), "If you leave, its commands stop.")
+        click(page, "Cancel")
+        expect(page).to_have_url(terminal_url)
     assert "sleep 4711" in team.run(f"task exec {task_id} -- ps")
 
+    screen.click(force=True)
     page.keyboard.press("Shift+Tab")
     expect(page.get_by_label("Screen reader support")).to_be_focused()
     page.keyboard.press("Shift+Tab")
@@ -67,8 +76,13 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     see(status, "Disconnected.")
     team.cluster.until(lambda: "sleep 4711" not in team.run(f"task exec {task_id} -- ps"), "the shell has stopped")
 
+    click(page, "Connect")
+    see(status, "Connected to")
     page.route("**/vendor/xterm.js", lambda route: route.fulfill(status=404))
     go(page, f"tasks/{task_id}")
+    page.get_by_role("dialog").wait_for()
+    assert audit(page, "leave the terminal") == []
+    click(page, "Leave")
     page.get_by_role("link", name="Open terminal").click()
     see(page.locator("main"), "install npm")
     page.get_by_label("Command", exact=True).fill(f"echo $((6*7))'{HOSTILE}' >&2; exit 3")
@@ -77,7 +91,7 @@ def test_the_terminal_and_single_commands(team, tmp_path):
     see(page.get_by_role("log"), f"42{HOSTILE}")
     events = page.evaluate("async () => (await (await import('./api.js')).get('/v1/events?namespace=terminal')).events")
     actors = [event["actor"] for event in events if "ran the program 'sh'" in event["message"]]
-    assert actors == ["person/bob"] * 2
+    assert actors == ["person/bob"] * 3
     assert page.complaints == []
 
 
