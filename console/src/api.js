@@ -11,7 +11,13 @@ const DEFAULT_TIMEOUT_S = 10;
 const RESPONSE_MARGIN_S = 50;
 const GATEWAY_STATUSES = new Set([502, 503, 504]);
 const TIMED_OUT = "no coordinator responded in time";
+const READ_ONLY_HEADER = "Cloudless-Read-Only";
+const UNAUTHENTICATED = 401;
+const RECHECK_MIN_MS = 1000;
+const RECHECK_MAX_MS = 60_000;
 let failover = new AbortController();
+// After a response with the status 401, this is {check, recheckAtMs, delayMs}. See `requireIdentity`.
+let refusal = null;
 
 export class ApiError extends Error {
   constructor(problem, status) {
@@ -92,7 +98,47 @@ export function query(values) {
 }
 
 // Send a request and return the response. The caller must read the body.
-export async function open(verb, path, { headers = {}, body, signal } = {}) {
+export async function open(verb, path, options = {}) {
+  const isRead = verb === "GET" || options.headers?.[READ_ONLY_HEADER];
+  try {
+    if (refusal && isRead && !path.startsWith("/auth/")) await requireIdentity();
+    return await transfer(verb, path, options);
+  } catch (error) {
+    if (error.status === UNAUTHENTICATED) refusal ??= { recheckAtMs: 0, delayMs: RECHECK_MIN_MS };
+    if (error.requiresSignIn) dispatchEvent(new Event("sign-in-required"));
+    throw error;
+  }
+}
+
+// While the cluster rejects the user's identity, all reads fail with the error of one shared check. The check is
+// repeated with backoff, because an admin can extend the access and the user can sign in with another tab.
+function requireIdentity() {
+  if (Date.now() >= refusal.recheckAtMs) {
+    refusal.recheckAtMs = Infinity;
+    refusal.check = checkIdentity();
+  }
+  return refusal.check;
+}
+
+async function checkIdentity() {
+  try {
+    await (await transfer("GET", "/v1/whoami", { signal: AbortSignal.timeout(DEFAULT_TIMEOUT_S * 1000) })).text();
+  } catch (error) {
+    if (error.status === UNAUTHENTICATED) {
+      refusal.recheckAtMs = Date.now() + refusal.delayMs;
+      refusal.delayMs = Math.min(refusal.delayMs * 2, RECHECK_MAX_MS);
+      throw error;
+    }
+  }
+  refusal = null;
+}
+
+// Let the next read check a rejected identity without waiting for the backoff.
+export function recheckIdentity() {
+  if (refusal && refusal.recheckAtMs !== Infinity) refusal.recheckAtMs = 0;
+}
+
+async function transfer(verb, path, { headers = {}, body, signal }) {
   const sent = headersOf(headers);
   if (body !== undefined) sent["Content-Type"] = "application/json";
   const response = await fetch(path, {
@@ -100,11 +146,12 @@ export async function open(verb, path, { headers = {}, body, signal } = {}) {
     cache: "no-store", credentials: "same-origin", redirect: "error",
   }).catch((error) => { throw toTransferError(error, signal); });
   if (response.ok) return response;
-  if (response.headers.has("Cloudless-Sign-In")) dispatchEvent(new Event("sign-in-required"));
   const problem = await response.json().catch(() => null);
-  if (problem) throw new ApiError(problem, response.status);
-  if (GATEWAY_STATUSES.has(response.status)) throw new NoResponseError("the proxy cannot reach a coordinator");
-  throw new ApiError({ detail: `${path.split("?")[0]} returned HTTP status ${response.status}` }, response.status);
+  if (!problem && GATEWAY_STATUSES.has(response.status)) throw new NoResponseError("the proxy cannot reach a coordinator");
+  const detail = `${path.split("?")[0]} returned HTTP status ${response.status}`;
+  const error = new ApiError(problem ?? { detail }, response.status);
+  error.requiresSignIn = response.headers.has("Cloudless-Sign-In");
+  throw error;
 }
 
 // Send a request and return its JSON response. `timeoutS` is the time that the coordinator may spend on it. Set
@@ -113,7 +160,7 @@ export async function call(verb, path, { headers, body, signal, timeoutS, isRead
   isRead ||= verb === "GET" || body?.dryRun === true;
   const sent = { ...headers };
   if (timeoutS) sent["Request-Timeout"] = timeoutS;
-  if (isRead && verb !== "GET") sent["Cloudless-Read-Only"] = "true";
+  if (isRead && verb !== "GET") sent[READ_ONLY_HEADER] = "true";
   const timeout = AbortSignal.timeout(((timeoutS ?? DEFAULT_TIMEOUT_S) + RESPONSE_MARGIN_S) * 1000);
   const limit = signal ? AbortSignal.any([timeout, signal]) : timeout;
   const send = async (attempt) => {

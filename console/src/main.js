@@ -1,7 +1,7 @@
 // Set up the console: the current user, the routes, the connection status bar and the keyboard shortcuts.
 
 import { Access } from "./access.js";
-import { ApiError, followToken, proxied } from "./api.js";
+import { ApiError, followToken, proxied, recheckIdentity } from "./api.js";
 import { followSession, isLeaving, requireSignIn } from "./auth/session.js";
 import { late as isLate, pagesOfOthers } from "./coordinators.js";
 import { showInfo } from "./dialog.js";
@@ -138,6 +138,7 @@ $("help").addEventListener("click", help);
 document.querySelector(".skip").addEventListener("click", (event) => { event.preventDefault(); $("main").focus(); });
 document.addEventListener("keydown", key);
 addEventListener("sign-in-required", requireSignIn);
+addEventListener("focus", recheckIdentity);
 addEventListener("online", () => feed.hurry());
 store.on("link", showLink);
 store.on("status", showLink);
