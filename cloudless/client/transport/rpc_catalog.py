@@ -216,6 +216,7 @@ CONFIRM_RECOVERY_KEY: Method[volume_backup_pb2.ConfirmRecoveryKeyRequest, volume
 CHECK_RECOVERY_KEY: Method[volume_backup_pb2.CheckRecoveryKeyRequest, volume_backup_pb2.CheckRecoveryKeyResponse] = Method("VolumeBackupService/CheckRecoveryKey", "volume_backup", attempt_s=180.0)
 GET_KEY_REPLACEMENT: Method[volume_backup_pb2.GetKeyReplacementRequest, volume_backup_pb2.GetKeyReplacementResponse] = Method("VolumeBackupService/GetKeyReplacement", "volume_backup")
 ENABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.EnableVolumeBackupsRequest, volume_backup_pb2.EnableVolumeBackupsResponse] = Method("VolumeBackupService/EnableVolumeBackups", "volume_backup", attempt_s=20.0)
+VALIDATE_BACKUP_SETTINGS: Method[volume_backup_pb2.EnableVolumeBackupsRequest, volume_backup_pb2.ValidateBackupSettingsResponse] = Method("VolumeBackupService/ValidateBackupSettings", "volume_backup", attempt_s=20.0)
 DISABLE_VOLUME_BACKUPS: Method[volume_backup_pb2.DisableVolumeBackupsRequest, volume_backup_pb2.DisableVolumeBackupsResponse] = Method("VolumeBackupService/DisableVolumeBackups", "volume_backup")
 RUN_VOLUME_BACKUP: Method[volume_backup_pb2.RunVolumeBackupRequest, volume_backup_pb2.RunVolumeBackupResponse] = Method("VolumeBackupService/RunVolumeBackup", "volume_backup")
 LIST_VOLUME_BACKUPS: Method[volume_backup_pb2.ListVolumeBackupsRequest, volume_backup_pb2.ListVolumeBackupsResponse] = Method("VolumeBackupService/ListVolumeBackups", "volume_backup")

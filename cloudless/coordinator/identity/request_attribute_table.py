@@ -91,6 +91,7 @@ ATTRIBUTE_SOURCES: dict[str, str] = {
     "cloudless.rpc.v1.VolumeService/CancelVolumeMove": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeService/ImportVolume": "VOLUME_IMPORT",
     "cloudless.rpc.v1.VolumeBackupService/EnableVolumeBackups": "FIELD_OR_ALL",
+    "cloudless.rpc.v1.VolumeBackupService/ValidateBackupSettings": "FIELD_OR_ALL",
     "cloudless.rpc.v1.VolumeBackupService/DisableVolumeBackups": "FIELD_OR_ALL",
     "cloudless.rpc.v1.VolumeBackupService/RunVolumeBackup": "FIELD_OR_DEFAULT",
     "cloudless.rpc.v1.VolumeBackupService/ListVolumeBackups": "FIELD_OR_OWN",

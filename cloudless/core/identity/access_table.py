@@ -242,6 +242,7 @@ RPC_RULES: dict[str, Rule] = {
     "cloudless.rpc.v1.VolumeBackupService/GetKeyReplacement": Rule(people=Role.ADMIN, reach=CallScope.CLUSTER),
     "cloudless.rpc.v1.VolumeBackupService/ReplaceRecoveryKey": Rule(machines=(Role.COORDINATOR,)),
     "cloudless.rpc.v1.VolumeBackupService/EnableVolumeBackups": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
+    "cloudless.rpc.v1.VolumeBackupService/ValidateBackupSettings": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeBackupService/DisableVolumeBackups": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeBackupService/RunVolumeBackup": Rule(people=Role.OPERATOR, reach=CallScope.NAMESPACE),
     "cloudless.rpc.v1.VolumeBackupService/ListVolumeBackups": Rule(people=Role.VIEWER, reach=CallScope.NAMESPACE),

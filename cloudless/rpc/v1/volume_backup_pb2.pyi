@@ -856,6 +856,26 @@ class EnableVolumeBackupsRequest(_message.Message):
 Global___EnableVolumeBackupsRequest: _TypeAlias = EnableVolumeBackupsRequest  # noqa: Y015
 
 @_typing.final
+class ValidateBackupSettingsResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.ResponseHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ValidateBackupSettingsResponse: _TypeAlias = ValidateBackupSettingsResponse  # noqa: Y015
+
+@_typing.final
 class UncoveredData(_message.Message):
     """Data that the backups do not include."""
 

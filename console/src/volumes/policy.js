@@ -5,7 +5,7 @@ import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes } from "../format.js";
 import { factList, stack, warnings } from "../operations/elements.js";
-import { concurrentEdit, createWriter } from "../operations/requests.js";
+import { callMethod, concurrentEdit, createWriter, operationOf } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
 import { notice } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "./actions.js";
@@ -13,6 +13,7 @@ import { findPolicy, readBackups } from "./queries.js";
 import { pendingKeyNotice } from "./recovery_key.js";
 import { describeRetention, describeSchedule, joinNames } from "./status.js";
 
+const VALIDATE = "VolumeBackupService/ValidateBackupSettings";
 const DEFAULTS = {
   target: "", schedule: "0 3 * * *", timeZone: "", keepLast: "3", keepDaily: "7", keepWeekly: "4", keepMonthly: "6",
   method: "",
@@ -32,12 +33,36 @@ const readPolicy = async (subject) =>
 export function openPolicy(context, subject) {
   const title = `Scheduled backups of ${describeScope(subject)}`;
   const readTargets = () => (context.access.may("GET /v1/backup-targets") ? get("/v1/backup-targets") : {});
-  prepare(title, () => Promise.all([readPolicy(subject), readTargets()]), ([policy, { targets }]) => ask({
-    title,
-    fields: buildFields(subject, policy, targets).map((field) => ({ ...field, value: policy[field.name] })),
-    verb: "Review changes",
-    run: (settings) => confirmPolicy(context, subject, title, policy, settings),
-  }));
+  prepare(title, () => Promise.all([readPolicy(subject), readTargets()]), ([policy, { targets }]) => {
+    const fields = buildFields(subject, policy, targets);
+    const showForm = (values) => ask({
+      title, fields: fields.map((field) => ({ ...field, value: values[field.name] })), verb: "Review changes",
+      async run(settings) {
+        await validate(context, buildRequest(subject, policy, settings), fields);
+        confirmPolicy(context, subject, title, policy, settings, () => showForm(settings));
+      },
+    });
+    showForm(policy);
+  });
+}
+
+function buildRequest({ namespace, name }, policy, settings) {
+  const changes = Object.entries(settings).filter(([setting, value]) => value !== policy[setting]);
+  return { namespace, volume: name, ...Object.fromEntries(changes) };
+}
+
+// Throw the coordinator's error, with the labels of the fields. The previous release lacks the method.
+async function validate({ access }, request, fields) {
+  if (!access.may(operationOf(VALIDATE), request.namespace)) return;
+  try {
+    await callMethod(VALIDATE, request, { isRead: true });
+  } catch (error) {
+    for (const problem of error.problems ?? []) {
+      const name = problem.field?.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+      problem.field = fields.find((field) => field.name === name)?.label ?? problem.field;
+    }
+    throw error;
+  }
 }
 
 // A user who is bound to namespaces cannot list the targets, but can enter a name.
@@ -57,9 +82,9 @@ function buildFields(subject, policy, targets) {
   ];
 }
 
-function confirmPolicy(context, subject, title, policy, settings) {
+function confirmPolicy(context, subject, title, policy, settings, onBack) {
   const write = createWriter(VOLUME_ACTIONS.enableBackups.method, { check });
-  const changes = Object.fromEntries(Object.entries(settings).filter(([name, value]) => value !== policy[name]));
+  const request = buildRequest(subject, policy, settings);
   const keepsFewer = Object.keys(PERIODS).some((name) => Number(settings[name]) < Number(policy[name]));
   const compare = (describe) =>
     [...new Set((policy.enabled ? [policy, settings] : [settings]).map(describe))].join(" → ");
@@ -70,15 +95,15 @@ function confirmPolicy(context, subject, title, policy, settings) {
       ["Target", compare(({ target }) => target || "Default")],
       ...("method" in settings ? [["Method", compare(({ method }) => METHODS[method] ?? method)]] : []),
       ["Retention", compare(describeRetention)]),
-    changes.method === "snapshot" && notice("odd", CONVERSION_NOTICE),
+    request.method === "snapshot" && notice("odd", CONVERSION_NOTICE),
     (keepsFewer || !policy.enabled) && notice("odd", "Backups beyond this retention will be deleted permanently."));
   async function check() {
     if ((await readPolicy(subject)).updatedAtMs !== policy.updatedAtMs) throw concurrentEdit("The backup settings");
   }
   async function run() {
-    showEnabled(context, title, await write({ namespace: subject.namespace, volume: subject.name, ...changes }));
+    showEnabled(context, title, await write(request));
   }
-  ask({ title, content, verb: policy.enabled ? "Save" : "Enable backups", danger: keepsFewer, run });
+  ask({ title, content, verb: policy.enabled ? "Save" : "Enable backups", danger: keepsFewer, onBack, run });
 }
 
 function describeCovered({ name, target, method, notes = [], monthlyDownloadBytes, needsTestRestore }) {

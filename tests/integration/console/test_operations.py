@@ -2,8 +2,10 @@
 
 import re
 import shutil
+import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -108,7 +110,12 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     click(page, "Delete copy")
     submit(page, "Delete copy", {f"Type {VOLUME} to confirm": VOLUME})
     click(page, "Enable backups")
-    submit(page, "Review changes", {"Daily backups to keep": "14"})
+    submit(page, "Review changes", {"Daily backups to keep": "14", "Time zone": "Mars/Olympus"})
+    wait_for_text(page, re.compile("Time zone: .*Mars/Olympus"))
+    submit(page, "Review changes", {"Time zone": ""})
+    click(page, "Back")
+    assert page.get_by_label("Daily backups to keep").input_value() == "14"
+    submit(page, "Review changes")
     submit(page, "Enable backups")
     close_after(page, "will be backed up to disk")
     wait_for_text(page, "3 newest, 48 hourly, 14 daily")
@@ -135,7 +142,23 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     viewer.reload()
     wait_for_text(viewer, re.compile(r"Any second from [\d :-]+:01 until [\d :-]+:00"))
     viewer.unroute_all(behavior="wait")
+    check_backoff_after_removal(team, viewer, "viewer")
     assert admin.complaints == page.complaints == viewer.complaints == []
+
+
+def check_backoff_after_removal(team, page, user):
+    def wait_for_identity_check():
+        page.wait_for_event("response", lambda response: response.url.endswith("/whoami") and response.status == 401)
+        return time.monotonic()
+
+    team.run(f"user remove {user} --yes")
+    page.locator("#link", has_text="Access denied").wait_for()
+    started_s = wait_for_identity_check()
+    paths = []
+    page.on("request", lambda request: paths.append(urlsplit(request.url).path))
+    wait_for_identity_check()
+    assert wait_for_identity_check() - started_s > 2
+    assert paths == ["/v1/whoami"] * 2
 
 
 def test_an_admin_runs_a_job_and_manages_integrations(team, webhook_url):

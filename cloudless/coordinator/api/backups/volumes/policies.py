@@ -56,10 +56,7 @@ class PolicyHandlers:
     ) -> pb.EnableVolumeBackupsResponse:
         namespace, volume = _parse_scope(request)
         view = await self._access.read_view(common_pb2.ReadOptions(), context)
-        measured = method_selection.list_volumes_to_measure(view, namespace, volume)
-        profiles = await fetch_profiles(view, self._dialer, measured, min(PROFILE_TIMEOUT_S, deadline_s(context) / 2))
-        results = await self._check_presets(view, request, profiles, min(PRESET_TIMEOUT_S, deadline_s(context) / 2))
-        profiles = add_obstacles(profiles, results)
+        profiles, results = await self._inspect_volumes(view, request, context)
         written = await self._access.write(
             request.options,
             serialize_request(request),
@@ -83,6 +80,17 @@ class PolicyHandlers:
             recovery_key_pending=is_key_pending(view),
             warnings=list(dict.fromkeys(warnings)),
         )
+
+    async def ValidateBackupSettings(
+        self, request: pb.EnableVolumeBackupsRequest, context: Any
+    ) -> pb.ValidateBackupSettingsResponse:
+        _parse_scope(request)
+        view = await self._access.read_view(common_pb2.ReadOptions(), context)
+        profiles: Profiles = {}
+        if request.method:  # No other setting depends on the volumes' contents.
+            profiles, _ = await self._inspect_volumes(view, request, context)
+        self._build_usable_policy(view, request, profiles)
+        return pb.ValidateBackupSettingsResponse(header=self._access.header())
 
     async def DisableVolumeBackups(
         self, request: pb.DisableVolumeBackupsRequest, context: Any
@@ -129,6 +137,14 @@ class PolicyHandlers:
         written = await self._access.write(request.options, serialize_request(request), decide, context)
         return pb.DisableVolumeBackupsResponse(header=self._access.header(written.revision))
 
+    async def _inspect_volumes(
+        self, view: View, request: pb.EnableVolumeBackupsRequest, context: Any
+    ) -> tuple[Profiles, list[PresetResult]]:
+        measured = method_selection.list_volumes_to_measure(view, request.namespace, request.volume)
+        profiles = await fetch_profiles(view, self._dialer, measured, min(PROFILE_TIMEOUT_S, deadline_s(context) / 2))
+        results = await self._check_presets(view, request, profiles, min(PRESET_TIMEOUT_S, deadline_s(context) / 2))
+        return add_obstacles(profiles, results), results
+
     async def _check_presets(
         self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles, timeout_s: float
     ) -> list[PresetResult]:
@@ -146,7 +162,9 @@ class PolicyHandlers:
             raise explain_missing_volume(request.namespace, request.volume)
         return _apply_settings(view, self._copy_policy(view, request.namespace, request.volume), request)
 
-    def _plan_enable(self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles) -> WriteDecision:
+    def _build_usable_policy(
+        self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles
+    ) -> BackupPolicy:
         policy = self._build_policy(view, request)
         if policy.target:
             catalog.get_target(view, policy.target)
@@ -154,6 +172,10 @@ class PolicyHandlers:
             raise Conflict(f"cannot enable backups: {placement.NO_DESTINATION}", hint=placement.NO_DESTINATION_HINT)
         if request.method and policy.method:
             method_selection.require_suitable_method(view, policy, profiles)
+        return policy
+
+    def _plan_enable(self, view: View, request: pb.EnableVolumeBackupsRequest, profiles: Profiles) -> WriteDecision:
+        policy = self._build_usable_policy(view, request, profiles)
         selected = list(method_selection.select_methods(view, policy, profiles, request.wal_volumes))
         policies = (selected or [policy]) if policy.volume else [policy, *selected]
         switches = dict(switch for other in policies for switch in method_selection.plan_switch(view, other))

@@ -280,7 +280,8 @@ class Rig:
         access, issuer = self.service.access, self.service.issuer
         opened = repositories.Repositories(self.view, issuer, None)
         handler = handler_class(SimpleNamespace(access=access, issuer=issuer, dialer=None, backup_repositories=opened))
-        return await getattr(handler, method)(getattr(pb, f"{method}Request")(**fields), context())
+        request_name = "EnableVolumeBackups" if method == "ValidateBackupSettings" else method
+        return await getattr(handler, method)(getattr(pb, f"{request_name}Request")(**fields), context())
 
     async def add_target(self, **fields):
         defaults = {"name": "offsite", "url": "s3://bucket/prefix", "credentials": WRITER}

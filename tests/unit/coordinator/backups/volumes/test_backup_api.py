@@ -217,6 +217,21 @@ async def test_only_a_failed_upload_of_the_state_or_the_project_is_a_failure(tmp
 
 
 @virtually
+async def test_a_validation_rejects_the_same_settings_and_changes_nothing(tmp_path):
+    async with backup_rig(tmp_path) as rig:
+        scope = {"namespace": "default", "volume": "data"}
+        policy = catalog.resolve_policy(rig.view, "default", "data")
+        for settings in ({"schedule": "daily"}, {"keep_last": 0}, {"target": "missing"}, {"method": "zip"}):
+            with pytest.raises(errors.UserError) as rejected:
+                await rig.enable(**settings)
+            with pytest.raises(type(rejected.value)) as predicted:
+                await rig.call("ValidateBackupSettings", **scope, **settings)
+            assert str(predicted.value) == str(rejected.value)
+        await rig.call("ValidateBackupSettings", **scope, keep_last=9)
+        assert catalog.resolve_policy(rig.view, "default", "data") == policy
+
+
+@virtually
 async def test_namespaces_are_isolated(tmp_path):
     async with backup_rig(tmp_path) as rig:
         await rig.put_volume("data", "shop")

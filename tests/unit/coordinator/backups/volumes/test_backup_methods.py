@@ -110,6 +110,8 @@ async def test_a_preset_does_not_replace_the_policy_of_plain_files(tmp_path):
         await rig.enable()
         with pytest.raises(Conflict, match="no PostgreSQL database"):
             await rig.enable(method="postgresql")
+        with pytest.raises(Conflict, match="no PostgreSQL database"):
+            await rig.call("ValidateBackupSettings", namespace="default", volume="data", method="postgresql")
         assert get_policy(rig).method == ""
 
 
