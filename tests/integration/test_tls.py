@@ -363,7 +363,9 @@ def test_a_new_value_rolls_out_and_what_is_used_stays(cluster: LocalCluster, tmp
 def create_ci_credential(cluster: LocalCluster, name: str) -> dict[str, str]:
     """Return the `run_cli` settings of a runner that has only a new CI credential."""
     addresses = ("--address", cluster.processes[FIRST].address(), "--join-address", door(cluster))
-    value = told(cluster, "credential", "create", name, "--bind", "default", *addresses)["credential"]
+    command = ("credential", "create", name, "--bind", "default", *addresses, "-o", "json", *LONG_TIMEOUT)
+    output = must(run_cli(cluster, *command))  # It starts with a warning if the project has no workloads.
+    value = json.loads(output[output.index("{") :])["credential"]
     return {"CREDENTIAL": value, "COORDINATORS": "", "CONTEXT": "", "CONFIG": "/nonexistent"}
 
 

@@ -7,7 +7,7 @@ import time
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option
+from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option, warn_about_unknown_projects
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
@@ -112,6 +112,7 @@ def create(
     if not coordinators and not join_addresses and (context := options.find_context()) is not None:
         join_addresses = context.join_addresses
     with options.client() as client:
+        warn_about_unknown_projects(client, namespaces)
         confirm_cloned_data(client, role, () if previews else namespaces, share_data=share_data)
         coordinators = coordinators or choose_runner_addresses(client, options.coordinators)
         created = create_credential(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cloudless.cli.lazy_commands import LazyGroup
-from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option
+from cloudless.cli.options.access_scope import confirm_cloned_data, share_data_option, warn_about_unknown_projects
 from cloudless.cli.options.client_options import Options
 from cloudless.cli.options.confirmation import accepts_yes
 from cloudless.cli.options.durations import Duration
@@ -89,6 +89,7 @@ def create(
     options = current()
     namespaces = _choose_namespaces(options, role, namespaces)
     with options.client() as client:
+        warn_about_unknown_projects(client, namespaces)
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
         response = create_token(
             client,

@@ -15,6 +15,7 @@ from cloudless.cli.options.access_scope import (
     expires_option,
     require_scope,
     share_data_option,
+    warn_about_unknown_projects,
 )
 from cloudless.cli.options.confirmation import yes_option
 from cloudless.cli.options.durations import Duration, format_duration
@@ -88,6 +89,7 @@ def invite(
         role, namespaces = invitation.role, invitation.namespaces
         if not invitation.keeps_permissions:
             require_scope(role, namespaces, all_namespaces=all_namespaces)
+            warn_about_unknown_projects(client, namespaces)
             confirm_cloned_data(client, role, namespaces, share_data=share_data)
         created = invite_user(client, invitation, ttl, access_s)
         command = build_join_command(client, options, role, (name,), "-")

@@ -9,6 +9,7 @@ import click
 
 from cloudless.cli.options.confirmation import confirm_plan
 from cloudless.cli.options.durations import Duration
+from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.client.transport.sync_client import Client
@@ -50,6 +51,27 @@ def require_scope(role: str | None, namespaces: Sequence[str], *, all_namespaces
         raise click.UsageError("--all-namespaces requires --role and cannot be combined with --bind")
     if role in ("viewer", "operator") and not namespaces and not all_namespaces:
         raise click.UsageError(f"specify where the role {role} applies, with --bind NAMESPACE or --all-namespaces")
+
+
+def warn_about_unknown_projects(client: Client, namespaces: Sequence[str]) -> None:
+    """This is only a warning, because access is often granted before a project's first deployment."""
+    import difflib
+
+    from cloudless.client.operations.namespaces import list_namespaces
+    from cloudless.client.progress import warn
+
+    names = [name for name in dict.fromkeys(namespaces) if not name.endswith("*")]
+    if not names:
+        return
+    try:
+        existing = [namespace.settings.name for namespace in list_namespaces(client)]
+    except CloudlessError:  # The request that grants the role reports the error.
+        return
+    for name in names:
+        if name not in existing:
+            matches = difflib.get_close_matches(name, existing, n=1)
+            advice = f"did you mean {matches[0]}?" if matches else "check the name, unless you deploy it later"
+            warn(f"no project named {name} is deployed; {advice}")
 
 
 def confirm_cloned_data(client: Client, role: str | None, namespaces: Sequence[str], *, share_data: bool) -> None:

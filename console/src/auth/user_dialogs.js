@@ -4,6 +4,7 @@ import { moment } from "../format.js";
 import { rejection } from "../operations/requests.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
 import { askForLink, askToSend } from "./forms.js";
+import { ALLOW_UNKNOWN_FIELD, confirmProjectNames } from "./project_names.js";
 
 const ROLES = [
   ["ROLE_VIEWER", "Viewer: can view services and nodes"],
@@ -12,7 +13,7 @@ const ROLES = [
 ];
 const DAY_S = 86_400;
 const DURATIONS = [1, 7, 30, 90, 365].map((days) => [`${days * DAY_S}`, `In ${days} ${days === 1 ? "day" : "days"}`]);
-const NAME_FIELD = {
+export const NAME_FIELD = {
   name: "name", label: "User name", maxlength: 63, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?",
   hint: "Use lowercase letters, digits, dots and hyphens. Events show this name.",
 };
@@ -38,19 +39,21 @@ function buildExpiryField(accessEndsAtMs) {
   return { name: "expiry", label: "Access expires", type: "select", options, value };
 }
 
-function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessEndsAtMs } = {}) {
+export function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessEndsAtMs } = {}) {
   return [
     { name: "role", label: "Role", type: "select", options: ROLES, value: role },
     {
       name: "namespaces", label: "Projects", required: false, value: namespaces.join(", "),
       hint: "Separate names with commas, or enter * for all projects. Leave this field empty for an admin.",
     },
+    ALLOW_UNKNOWN_FIELD,
     buildExpiryField(accessEndsAtMs),
     SHARE_DATA_FIELD,
   ];
 }
 
-async function toGrant({ role, namespaces: text, expiry, shareData }, { accessEndsAtMs } = {}) {
+export async function toGrant(values, { accessEndsAtMs, namespaces: granted = [] } = {}) {
+  const { role, namespaces: text, expiry, shareData, allowUnknown } = values;
   if (role === "ROLE_ADMIN" && expiry !== "0") throw rejection("An admin's access cannot expire. Select Never.");
   // Coordinators of the previous release reject the field, so it is sent only to change the end.
   const isUnchanged = expiry === (Number(accessEndsAtMs) ? "keep" : "0");
@@ -60,6 +63,7 @@ async function toGrant({ role, namespaces: text, expiry, shareData }, { accessEn
   if (!namespaces.length && role !== "ROLE_ADMIN") {
     throw rejection("Enter the projects in which this role applies, or * for all projects.");
   }
+  await confirmProjectNames(namespaces.filter((name) => !granted.includes(name)), allowUnknown);
   await confirmClonedData({ role, namespaces }, shareData);
   return { role, namespaces, accessS };
 }

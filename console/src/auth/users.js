@@ -2,34 +2,43 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
+import { to } from "../router.js";
 import { Table } from "../table.js";
-import { button, buttonRow, notice, panel, timeAgo } from "../ui/components.js";
+import { button, buttonRow, panel, timeAgo } from "../ui/components.js";
 import { live } from "../ui/live.js";
 import { detail } from "./forms.js";
+import { inviteWithToken, listInvitations, renderInvitations } from "./invitations.js";
 import * as dialogs from "./user_dialogs.js";
 
 async function loadUsers(signal) {
-  const [{ identities = [] }, { accounts = [] }, { redirectUri }] = await Promise.all([
+  const [{ identities = [] }, { accounts = [] }, { redirectUri }, invitations] = await Promise.all([
     get("/v1/identities", { kind: "person" }, { signal }),
     get("/v1/console/oidc/accounts", {}, { signal }),
     get("/v1/console/oidc", {}, { signal }),
+    listInvitations(signal),
   ]);
   const users = identities.filter(({ record }) => !Number(record.revokedAtMs));
-  return { users, accounts, published: Boolean(redirectUri) };
+  return { users, accounts, invitations, published: Boolean(redirectUri) };
 }
 
 export function usersTab({ store }) {
   let users = [];
+  let isPublished = false;
   const list = live(loadUsers, render);
 
-  function render({ users: loaded, accounts, published }) {
+  function render({ users: loaded, accounts, invitations, published }) {
     users = loaded;
-    const invite = button("Invite a user", () => dialogs.inviteUser(list.refresh), { kind: "primary" });
+    isPublished = published;
+    const invite = button("Invite a user", () => (isPublished ? dialogs.inviteUser : inviteWithToken)(list.refresh),
+      { kind: "primary" });
+    const description = [
+      "A role applies in the console and the CLI. For CLI tokens and CI credentials, open ",
+      h("a", { href: to("settings", "tokens") }, "Tokens"), ".",
+    ];
     return [
       renderAccounts("Waiting for a role", accounts.filter((account) => !account.user)),
-      panel({ title: "Users", description: "A role applies in the console and the CLI.", actions: published && invite },
-        published ? null : notice("odd", "To invite users with a link, publish the console first."),
-        renderUsers(published)),
+      panel({ title: "Users", description, actions: invite }, renderUsers(published)),
+      renderInvitations(invitations, list.refresh),
       renderAccounts("Single sign-on accounts", accounts.filter((account) => account.user)),
     ];
   }

@@ -2,6 +2,7 @@
 
 import { get } from "../api.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
+import { ALLOW_UNKNOWN_FIELD, confirmProjectNames } from "../auth/project_names.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { formatActor, moment, word } from "../format.js";
@@ -58,6 +59,7 @@ function openCreate(refresh) {
       const namespaces = splitList(values.projects);
       const [api, join] = [values.api, values.join].map(parseAddresses);
       if (!api.length) throw rejection("Enter at least one coordinator address.");
+      await confirmProjectNames(namespaces, values.allowUnknown);
       await confirmClonedData({ role, namespaces }, values.shareData);
       const { pins, expiresAtMs } = await write({ name, role, namespaces, ttlS: values.days * DAY_S, csrPem });
       const namespace = namespaces.length === 1 ? namespaces[0] : "";
@@ -73,6 +75,7 @@ function openCreate(refresh) {
 const buildFields = (addresses) => [
   { name: "name", label: "Name" },
   { name: "projects", label: "Projects", hint: "Separate several projects with commas." },
+  ALLOW_UNKNOWN_FIELD,
   { name: "role", label: "Role", type: "select", options: ROLES },
   { name: "days", label: "Lifetime in days", type: "number", min: 1, max: 365, value: 90 },
   { name: "api", label: "Coordinator addresses", value: addresses.join(", "), hint: "Your runners connect to these." },

@@ -2,6 +2,7 @@
 
 import { get } from "../api.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "../auth/cloned_data.js";
+import { ALLOW_UNKNOWN_FIELD, confirmProjectNames } from "../auth/project_names.js";
 import { ask, showInfo } from "../dialog.js";
 import { h } from "../dom.js";
 import { formatActor, moment, word } from "../format.js";
@@ -15,10 +16,11 @@ import { readApiAddresses, splitList } from "./addresses.js";
 import { credentialPanel } from "./ci_credentials.js";
 
 const ROLES = [
-  ["agent", "Agent (a new node)"], ["coordinator", "Coordinator"],
-  ["viewer", "Viewer"], ["operator", "Operator"], ["admin", "Admin"],
+  ["", "Select a role"],
+  ["viewer", "Viewer (a user)"], ["operator", "Operator (a user)"], ["admin", "Admin (a user)"],
+  ["agent", "Agent (a new server)"], ["coordinator", "Coordinator (a new server)"],
 ];
-const LIFETIMES = [["3600", "1 hour"], ["86400", "1 day"], ["604800", "7 days"], ["2592000", "30 days"]];
+export const LIFETIMES = [["3600", "1 hour"], ["86400", "1 day"], ["604800", "7 days"], ["2592000", "30 days"]];
 const FIELDS = [
   { name: "role", label: "Role", type: "select", options: ROLES },
   { name: "ttlS", label: "Lifetime", type: "select", options: LIFETIMES },
@@ -27,6 +29,7 @@ const FIELDS = [
     name: "projects", label: "Projects (optional)", required: false,
     hint: "Restricts a viewer or operator to these comma-separated projects. The default is all projects.",
   },
+  ALLOW_UNKNOWN_FIELD,
   {
     name: "names", label: "Allowed names (optional)", required: false,
     hint: "Names, or prefixes that end in *. A token for an exact name can replace the identity with that name.",
@@ -74,28 +77,33 @@ function openCreate(refresh) {
     title,
     fields: FIELDS,
     verb: "Create",
-    async run({ role, projects, shareData, ...values }) {
+    async run({ role, projects, shareData, allowUnknown, ...values }) {
       const names = splitList(values.names);
       const request = { ...values, role: `ROLE_${role.toUpperCase()}`, names, namespaces: splitList(projects) };
+      await confirmProjectNames(request.namespaces, allowUnknown);
       await confirmClonedData(request, shareData);
-      const { id, token, expiresAtMs } = await write(request);
-      showInfo(`Join token ${id}`, stack(
-        h("p", {}, `The token cannot be shown again, and it expires at ${moment(expiresAtMs)}.`),
-        secretField("Token", token),
-        h("p", {}, "Run this command on the new machine, and paste the token:"),
-        h("code", {}, buildJoinCommand(role, names, addresses))));
+      const created = await write(request);
+      showToken(`Join token ${created.id}`, created, buildJoinCommand(role, names, addresses));
       refresh();
     },
   }));
 }
 
-function buildJoinCommand(role, names, { forHosts, forUsers }) {
+export function showToken(title, { token, expiresAtMs }, command) {
+  showInfo(title, stack(
+    h("p", {}, `The token cannot be shown again, and it expires at ${moment(expiresAtMs)}.`),
+    secretField("Token", token),
+    h("p", {}, "Run this command on the new machine, and paste the token:"),
+    h("code", {}, command)));
+}
+
+export function buildJoinCommand(role, names, { forHosts, forUsers }) {
   if (!["agent", "coordinator"].includes(role)) return `cloudless login -c ${forUsers.join(",")}`;
   const nameOption = names.length === 1 && !names[0].endsWith("*") ? ` --name ${names[0]}` : "";
   return `cloudless ${role} install --join ${forHosts.join(",")} --token -${nameOption}`;
 }
 
-function openRevoke(id, refresh) {
+export function openRevoke(id, refresh) {
   const write = createWriter("IdentityService/RevokeToken");
   ask({
     title: `Revoke token ${id}`,

@@ -34,6 +34,11 @@ class Team:
     def read_json(self, command):
         return json.loads(self.run(f"{command} -o json"))
 
+    def create_token(self, user, role, project):
+        """The output starts with a warning if the project is not deployed yet."""
+        output = self.run(f"token create --role {role} --name {user} --namespace {project} -o json")
+        return json.loads(output[output.index("{") :])["token"]
+
     def open(self, route="", **settings):
         """Return a page of `cloudless console`. Pass CONFIG to use the identity of another user."""
         page = open_page(self.browser, self.stack.enter_context(console(self.cluster, **settings)))
@@ -43,7 +48,7 @@ class Team:
 
     def open_as(self, user, role, project, config, route=""):
         """Return a page of a new user who is restricted to one project. `config` receives the context `user`."""
-        token = self.read_json(f"token create --role {role} --name {user} --namespace {project}")["token"]
+        token = self.create_token(user, role, project)
         address = self.cluster.coordinators[0].address("enrol")
         self.run(f"login --token {token} --name {user} --as {user} --join-address {address}", CONFIG=config, CONTEXT="")
         return self.open(route, CONFIG=config, CONTEXT=user)

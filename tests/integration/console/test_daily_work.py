@@ -82,6 +82,7 @@ def invite_operator(admin):
     click(admin, "Invite a user")
     admin.get_by_label("Role", exact=True).select_option("ROLE_OPERATOR")
     admin.get_by_label("Projects").fill("shop")
+    admin.get_by_label("not deployed yet").check()
     submit(admin, "Create link", {"User name": "developer"})
     return admin.get_by_label("One-time link").input_value()
 
@@ -116,6 +117,7 @@ def write_orders_in_a_terminal(page, content):
     page.keyboard.insert_text(f"echo {content} > /data/orders; echo status=$?")
     page.keyboard.press("Enter")
     page.frame_locator("iframe").locator(".xterm-rows", has_text="status=0").wait_for()
+    click(page, "Disconnect")
 
 
 @pytest.mark.usefixtures("terminal_bundle")

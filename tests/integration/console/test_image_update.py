@@ -20,7 +20,7 @@ SERVICE = {"command": ["sleep", "999"], "init": True, "x-cloudless": {"rollout":
 
 
 def check_as_viewer(team, directory, image):
-    token = team.read_json("token create --role viewer --name viewer --namespace shop")["token"]
+    token = team.create_token("viewer", "viewer", "shop")
     address, viewer = team.cluster.coordinators[0].address("enrol"), {"CONFIG": directory, "CONTEXT": "viewer"}
     team.run(f"login --token {token} --name viewer --as viewer --join-address {address}", CONFIG=directory, CONTEXT="")
     page = team.open("projects/shop", **viewer)

@@ -13,6 +13,7 @@ from tests.integration.cloudless_cli import run_cli
 from tests.integration.cluster import manifest_of
 from tests.integration.cluster_spec import with_cluster
 from tests.integration.console.dialog_steps import click, close_after, lose_next_response, submit, wait_for_text
+from tests.integration.console.page_audit import audit
 from tests.integration.console.team import CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
@@ -40,7 +41,10 @@ def invite(team, admin, role, config):
     """Create a token for the project in the console, and return the page of the user who signs in with it."""
     go(admin, "settings/tokens")
     click(admin, "Create token")
+    assert admin.get_by_label("Role").input_value() == ""
     admin.get_by_label("Role").select_option(role)
+    submit(admin, "Create", {"Projects (optional)": "defualt"})
+    wait_for_text(admin, "No project named defualt is deployed. The cluster has default.")
     submit(admin, "Create", {"Projects (optional)": "default"})
     token = admin.get_by_label("Token", exact=True).input_value()
     close_after(admin, "cloudless login -c 127.")
@@ -113,6 +117,8 @@ def test_an_operator_of_a_project_backs_up_and_restores_a_volume(team, tmp_path)
     submit(page, "Review changes", {"Daily backups to keep": "14", "Time zone": "Mars/Olympus"})
     wait_for_text(page, re.compile("Time zone: .*Mars/Olympus"))
     submit(page, "Review changes", {"Time zone": ""})
+    wait_for_text(page, "Retention")
+    assert audit(page, "review of backup settings") == []
     click(page, "Back")
     assert page.get_by_label("Daily backups to keep").input_value() == "14"
     submit(page, "Review changes")
@@ -161,10 +167,11 @@ def check_backoff_after_removal(team, page, user):
     assert paths == ["/v1/whoami"] * 2
 
 
-def test_an_admin_runs_a_job_and_manages_integrations(team, webhook_url):
+def test_an_admin_runs_a_job_and_manages_integrations(team, webhook_url, tmp_path):
     page = team.open()
     run_failing_job(team, page)
     manage_credentials(team, page)
+    manage_invitations(team, page, tmp_path)
     manage_destination(team, page, webhook_url)
     assert page.complaints == []
 
@@ -186,7 +193,9 @@ def manage_credentials(team, page):
     go(page, "settings/tokens")
     click(page, "Create credential")
     address = team.cluster.coordinators[0].address("enrol")
-    submit(page, "Create", {"Name": "deploy", "Projects": "default", "Enrollment addresses (optional)": address})
+    submit(page, "Create", {"Name": "deploy", "Projects": "defualt", "Enrollment addresses (optional)": address})
+    wait_for_text(page, "No project named defualt is deployed")
+    submit(page, "Create", {"Projects": "default"})
     credential = page.get_by_label("Credential", exact=True).input_value()
     close_after(page, "CLOUDLESS_CREDENTIAL")
     runner = {"CREDENTIAL": credential, "COORDINATORS": "", "CONTEXT": "", "CONFIG": "/nonexistent"}
@@ -201,6 +210,32 @@ def manage_credentials(team, page):
     click(row, "Revoke")
     submit(page, "Revoke")
     page.get_by_text("spare").wait_for(state="detached")
+
+
+def manage_invitations(team, page, config):
+    team.run("user invite eve --all-namespaces")
+    go(page, "settings/users")
+    invited = page.get_by_role("table", name="Invited users")
+    click(page, "Invite a user")
+    for name, problem in (("admin", "already exists"), ("eve", "is already invited")):
+        submit(page, "Create token", {"User name": name, "Projects": "default"})
+        wait_for_text(page, f"User {name} {problem}")
+    assert audit(page, "invite with a token") == []
+    submit(page, "Create token", {"User name": "ann"})
+    token = page.get_by_label("Token", exact=True).input_value()
+    close_after(page, "cloudless login -c 127.")
+    invited.get_by_role("row", name="ann viewer in default").wait_for()
+    assert audit(page, "invited users") == []
+
+    address = team.cluster.coordinators[0].address("enrol")
+    team.run(f"login --token {token} --as ann --join-address {address}", CONFIG=config, CONTEXT="")
+    click(page, "Revoke the invitation of eve")
+    submit(page, "Revoke")
+    invited.wait_for(state="detached")
+    click(page, "Change role of ann")
+    submit(page, "Change role", {"Projects": "defualt"})
+    close_after(page, "No project named defualt is deployed")
+    assert {user["name"]: user["namespaces"] for user in team.read_json("user list")}["ann"] == ["default"]
 
 
 def manage_destination(team, page, url):

@@ -62,6 +62,7 @@ def test_single_sign_on_gives_no_access_until_an_admin_grants_a_role(published, 
     assert "<img src=x>" in row.inner_text()
     press(row, "Grant a role")
     admin.get_by_label("Projects").fill("shop")
+    admin.get_by_label("not deployed yet").check()
     confirm(admin, "Grant role")
 
     press(ana, "Continue with")
@@ -88,6 +89,9 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
     admin.route("**/v1/volumes", lambda route: route.fulfill(json={"volumes": [clone]}))
     admin.get_by_label("Role", exact=True).select_option("ROLE_OPERATOR")
     admin.get_by_label("Projects").fill("staging")
+    press(admin, "Create link")
+    admin.get_by_text("No project named staging is deployed.").wait_for()
+    admin.get_by_label("not deployed yet").check()
     press(admin, "Create link")
     admin.get_by_text("Volume staging/db is a clone from project shop").wait_for()
     admin.unroute("**/v1/volumes")
@@ -141,13 +145,14 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
 
 
 def test_changing_a_role_removes_a_namespace_restriction_only_on_request(published):
+    assert "no project named shpo is deployed" in published.run("console link tester --role viewer --bind shpo")
     page = published.sign_in("developer --role operator --bind shop")
     grant = "console grant developer --role viewer"
     for options in ("", "--bind shop --all-namespaces"):
         rejected = run_cli(published.cluster, *f"{grant} {options}".split())
         assert (rejected.code, "--all-namespaces" in rejected.text) == (2, True)
     assert page.evaluate("async () => (await (await fetch('/v1/whoami')).json()).namespaces") == ["shop"]
-    published.run(f"{grant} --bind shop")
+    assert "no project named shop is deployed" in published.run(f"{grant} --bind shop")
     wait_for_user(page, "developer (viewer in shop)")
     published.run(f"{grant} --all-namespaces")
     wait_for_user(page, "developer (viewer)")

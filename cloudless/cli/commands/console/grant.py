@@ -10,6 +10,7 @@ from cloudless.cli.options.access_scope import (
     expires_option,
     require_scope,
     share_data_option,
+    warn_about_unknown_projects,
 )
 from cloudless.cli.options.global_options import Command, current
 from cloudless.cli.options.name_completion import NAMESPACE
@@ -61,6 +62,7 @@ def grant(
         raise click.UsageError("specify --role, --account or both")
     require_scope(role, namespaces, all_namespaces=all_namespaces)
     with current().client() as client:
+        warn_about_unknown_projects(client, namespaces)
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
         grant_role(client, name, role, namespaces, account.removeprefix("account/"), access_s)
     show_done(current(), "person", name, "configured")

@@ -10,6 +10,7 @@ from cloudless.cli.options.access_scope import (
     expires_option,
     require_scope,
     share_data_option,
+    warn_about_unknown_projects,
 )
 from cloudless.cli.options.durations import Duration
 from cloudless.cli.options.global_options import Command, current
@@ -64,6 +65,7 @@ def link(
     require_scope(role, namespaces, all_namespaces=all_namespaces)
     options = current()
     with options.client() as client:
+        warn_about_unknown_projects(client, namespaces)
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
         created = create_link(client, name, role, namespaces, ttl, access_s)
     if options.output in ("json", "yaml"):

@@ -11,8 +11,10 @@ from click.testing import CliRunner
 from cloudless.cli.main import cli
 from cloudless.cli.options import confirmation
 from cloudless.cli.output import identity_views
+from cloudless.client.operations import namespaces
 from cloudless.client.operations.backups.volumes import clones
 from cloudless.client.operations.identity import access_expiry
+from cloudless.rpc.v1.cluster_pb2 import Namespace
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
 from tests.harness.memory_store import MemoryStore
 from tests.unit.coordinator.identity.over_tls_fixtures import Coordinator, SystemClock
@@ -109,6 +111,14 @@ async def test_an_operator_gets_the_clone_of_another_project_only_with_consent(t
     assert list(await team.list_users()) == ["root"]
     for options in ("--role viewer", "--role operator --bind shop", "--role operator --share-data"):
         await team.run(f"user invite dev --bind staging {options}")
+
+
+@pytest.mark.parametrize("command", ["user invite ann", "credential create ci", "token create --name ann"])
+async def test_a_project_that_is_not_deployed_causes_a_warning(team, monkeypatch, command):
+    monkeypatch.setattr(namespaces, "list_namespaces", lambda _: [Namespace(settings={"name": "web-shop"})])
+    await team.run(f"{command} --role viewer --bind web-shop --bind web-shpo")
+    warnings = [line for line in team.stderr.splitlines() if "is deployed" in line]
+    assert warnings == ["warning: no project named web-shpo is deployed; did you mean web-shop?"]
 
 
 async def test_a_new_invitation_replaces_the_previous_one(team):
