@@ -22,6 +22,8 @@ def wait_for_text(page, text):
 def close_after(page, text):
     page.get_by_role("dialog").get_by_text(text).first.wait_for()
     page.keyboard.press("Escape")
+    # The console empties the dialog and moves the focus a frame later, which would redirect the next key press.
+    page.locator("dialog:empty").wait_for(state="attached")
 
 
 def lose_next_response(page, method):
