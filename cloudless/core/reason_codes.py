@@ -98,6 +98,15 @@ class ReasonCode(StrEnum):
         return {message: subject for message, subject in subjects.items() if subject is not None}
 
 
+class HostReason(StrEnum):
+    """Why visitors cannot reach the host of a route. The first two end without the user."""
+
+    LOADING = "loading"
+    ORDERING = "ordering"
+    NO_PROXY = "no-proxy"
+    NO_CERTIFICATE = "no-certificate"
+
+
 @dataclass(frozen=True, slots=True)
 class Reason:
     """A message and its code. A reason without a message is false."""

@@ -58,7 +58,7 @@ def _assess_health(project: ProjectOverview, status: GetStatusResponse) -> str:
     if status.health == "unavailable":
         return "unknown"
     if not project.services:
-        return "no services"
+        return "removed" if project.is_removed else "no services"
     findings = {_assess_service(service) for service in project.services}
     findings |= _assess_routes(project)
     findings |= _assess_problems(project, status)
@@ -99,7 +99,7 @@ def _is_own_problem(problem: ClusterProblem, namespace: str) -> bool:
 
 
 def _describe_release(project: ProjectOverview) -> str:
-    if not project.HasField("last_release"):
+    if project.is_removed or not project.HasField("last_release"):
         return "-"
     release = project.last_release
     return f"{release.number}{_RELEASE_NOTES.get(release.status, '')}"

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from cloudless.client.operations.timeouts import OngoingWork, get_limit_s
 from cloudless.client.operations.wait_reporter import FailureReason, WaitReporter, format_reasons
 from cloudless.client.transport import cancellation
+from cloudless.core.reason_codes import HostReason
 from cloudless.core.text.durations import format_duration
 from cloudless.errors import CommitUncertain, NotFound, Unavailable, WaitTimeout
 
@@ -105,8 +106,8 @@ def wait_for_network(client: Client, namespace: str, names: Iterable[str]) -> No
 
 
 def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float, *, with_network: bool = False) -> Exposure:
-    """Wait until a workload is exposed, and return its external addresses. The addresses are known once the proxies
-    report their listen addresses.
+    """Wait until the proxies serve a workload's routes, and return its external addresses. The order of an ACME
+    certificate is not awaited.
 
     On timeout, return the most recent information. Routed ports that are closed cause a warning. `with_network`
     includes the wait of `wait_for_network`.
@@ -124,7 +125,9 @@ def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float, *, with
         nonlocal exposure
         response = client.call(GET_WORKLOAD, request)
         exposure = response.exposure
-        return not exposure.proxy_starting, response.workload.record.spec, "the proxy is starting"
+        is_loading = exposure.proxy_starting or HostReason.LOADING in exposure.unready_hosts.values()
+        reason = "the proxy is starting" if exposure.proxy_starting else "the proxy is loading the routes"
+        return not is_loading, response.workload.record.spec, reason
 
     with suppress(WaitTimeout, NotFound):  # the rollout succeeded regardless
         warn_about_closed_ports(client, wait_for(poll, min(timeout_s, _PROXY_START_S), "listening"))

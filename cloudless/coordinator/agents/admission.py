@@ -26,12 +26,14 @@ from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.group_commit import Committer, PreconditionFailed
 from cloudless.core import keys
 from cloudless.core.cluster.heartbeat_period import heartbeat_period_s
+from cloudless.core.feature_gates import SAFE_DEFAULTS
 from cloudless.core.identity.duplicate_agents import find_duplicate_identifier
 from cloudless.core.model import NodeCondition, NodeInfo
 from cloudless.core.model.node_condition import AGENT_TOO_OLD
 from cloudless.core.model.storage.standby_download import truncate_report
 from cloudless.core.plan import Change, Precondition, PutRecord
-from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, is_unsupported, level_of
+from cloudless.core.state.cluster_view import feature_level_of
+from cloudless.core.versions import OLDEST_SUPPORTED_LEVEL, has_reached, is_unsupported, level_of
 from cloudless.errors import BootstrapRefused, CloudlessError, NodeIdInUse, NoSpace, Unavailable
 from cloudless.ports import Clock
 from cloudless.rpc.v1 import agent_pb2 as pb
@@ -171,7 +173,7 @@ class AgentAdmission:
             await self._store(info, moved=moved, is_hello=is_hello)
 
     async def _store(self, reported: NodeInfo, *, moved: bool, is_hello: bool = False) -> None:
-        info = _to_storable(reported)
+        info = _to_storable(reported, feature_level_of(self._replica.machine))
         while True:
             node = self._replica.machine.nodes.get(info.id)
             stored = node.info if node else None
@@ -239,7 +241,7 @@ class AgentAdmission:
         return now_s - silence_s > self._first_rejected_s.setdefault(agent_key, now_s)
 
 
-def _to_storable(info: NodeInfo) -> NodeInfo:
+def _to_storable(info: NodeInfo, feature_level: str) -> NodeInfo:
     """Truncate the reports of an agent, and add the condition for an agent that is too old."""
     conditions = truncate_conditions(info.conditions)
     if is_unsupported(level_of(info.version)):
@@ -250,9 +252,12 @@ def _to_storable(info: NodeInfo) -> NodeInfo:
             fix=f"Run `cloudless upgrade {info.id}`.",
         )
         conditions = (*conditions, too_old)
+    network = info.network and truncate_network_status(info.network)
+    if network and not has_reached(feature_level, SAFE_DEFAULTS):
+        network = replace(network, loaded_digests=None)
     return replace(
         info,
         downloads=info.downloads and truncate_report(info.downloads),
-        network=info.network and truncate_network_status(info.network),
+        network=network,
         conditions=conditions,
     )

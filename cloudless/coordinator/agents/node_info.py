@@ -12,6 +12,7 @@ from cloudless.core.model.network.encryption import NodeTunnel
 from cloudless.core.model.network.service_fault import FAULT_TASKS_MAX, SERVICE_FAULTS_MAX, ServiceFault
 from cloudless.core.model.node_condition import CONTAINERS_MAX, DiskDiagnosis
 from cloudless.core.name_patterns import NAME_PATTERN
+from cloudless.core.network.proxy.route_digests import REPORT_LENGTH_MAX
 from cloudless.core.volumes.names import NODE_TRASH_MAX, NODE_VOLUMES_MAX, is_valid_name
 from cloudless.errors import FieldViolation, InvalidSpec
 
@@ -99,6 +100,7 @@ def truncate_network_status(network: NodeNetwork) -> NodeNetwork:
         proxy_fault=network.proxy_fault[:TEXT_LENGTH_MAX],
         console_host=network.console_host[:LABEL_LENGTH_MAX],
         maintenance_digest=network.maintenance_digest[:LABEL_LENGTH_MAX],
+        loaded_digests=network.loaded_digests if len(network.loaded_digests or "") <= REPORT_LENGTH_MAX else None,
         port_faults={port[:LABEL_LENGTH_MAX]: error[:TEXT_LENGTH_MAX] for port, error in port_faults},
         firewall_cures=_drop_oversized(network.firewall_cures),
         addresses=_drop_oversized(network.addresses),

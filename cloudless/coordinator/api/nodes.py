@@ -190,6 +190,8 @@ def _select_visible_info(info: NodeInfo) -> NodeInfo:
     if info.network is not None and info.network.firewall_cures:
         network = replace(info.network, firewall_cures=list_cluster_commands(info.network))
         info = replace(info, network=network)
+    if info.network is not None:
+        info = replace(info, network=replace(info.network, loaded_digests=None))
     return _hide_other_namespaces(replace(info, downloads=None))
 
 

@@ -239,6 +239,7 @@ class NodeNetwork(Evolving):
     - `plain` means that the node has no packet filter rules at all.
     - `console_host` is the host name at which the proxy serves the console with a certificate.
     - `maintenance_digest` identifies the maintenance pages that the proxy serves, and is empty if there are none.
+    - `loaded_digests` identifies the routes and certificates that the proxy serves, or is None if they are unknown.
     """
 
     kernel_fault: str = ""
@@ -254,6 +255,7 @@ class NodeNetwork(Evolving):
     service_faults: tuple[ServiceFault, ...] = ()
     tunnel: NodeTunnel | None = None
     maintenance_digest: str = ""
+    loaded_digests: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

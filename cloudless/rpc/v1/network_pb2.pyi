@@ -564,10 +564,31 @@ class Exposure(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class UnreadyHostsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ADDRESS_FIELD_NUMBER: _builtins.int
     ENTRIES_FIELD_NUMBER: _builtins.int
     FAULTS_FIELD_NUMBER: _builtins.int
     PROXY_STARTING_FIELD_NUMBER: _builtins.int
+    UNREADY_HOSTS_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """The workload's service address. Empty until the leader has assigned one."""
     proxy_starting: _builtins.bool
@@ -578,6 +599,12 @@ class Exposure(_message.Message):
     def faults(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Problems with the ports and routes that the manifest requests, each with a suggested fix."""
 
+    @_builtins.property
+    def unready_hosts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The hosts of the routes that visitors cannot reach, each with its reason: "loading" (a proxy is loading the route
+        or its certificate), "ordering" (an ACME CA is issuing the first certificate), "no-proxy" or "no-certificate".
+        """
+
     def __init__(
         self,
         *,
@@ -585,10 +612,11 @@ class Exposure(_message.Message):
         entries: _abc.Iterable[Global___ExposureEntry] | None = ...,
         faults: _abc.Iterable[_builtins.str] | None = ...,
         proxy_starting: _builtins.bool = ...,
+        unready_hosts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "entries", b"entries", "faults", b"faults", "proxy_starting", b"proxy_starting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "entries", b"entries", "faults", b"faults", "proxy_starting", b"proxy_starting", "unready_hosts", b"unready_hosts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

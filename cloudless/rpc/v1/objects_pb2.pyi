@@ -7979,6 +7979,7 @@ class NodeNetwork(_message.Message):
     SERVICE_FAULTS_FIELD_NUMBER: _builtins.int
     TUNNEL_FIELD_NUMBER: _builtins.int
     MAINTENANCE_DIGEST_FIELD_NUMBER: _builtins.int
+    LOADED_DIGESTS_FIELD_NUMBER: _builtins.int
     kernel_fault: _builtins.str
     """The error that affects service addresses, private ports and published ports."""
     names_fault: _builtins.str
@@ -7992,6 +7993,8 @@ class NodeNetwork(_message.Message):
     """The host name at which the node's proxy serves the console with a certificate."""
     maintenance_digest: _builtins.str
     """Identifies the maintenance pages that the node's proxy serves. Empty if there are none."""
+    loaded_digests: _builtins.str
+    """Internal. Identifies the routes and certificates that the node's proxy has loaded. Absent if they are unknown."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The error for each published port, with keys such as "5432/tcp"."""
@@ -8028,12 +8031,15 @@ class NodeNetwork(_message.Message):
         service_faults: _abc.Iterable[Global___ServiceFault] | None = ...,
         tunnel: Global___NodeTunnel | None = ...,
         maintenance_digest: _builtins.str = ...,
+        loaded_digests: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_loaded_digests", b"_loaded_digests", "loaded_digests", b"loaded_digests", "tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "maintenance_digest", b"maintenance_digest", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault", "service_faults", b"service_faults", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_loaded_digests", b"_loaded_digests", "addresses", b"addresses", "console_host", b"console_host", "firewall_cures", b"firewall_cures", "http_port", b"http_port", "https_port", b"https_port", "kernel_fault", b"kernel_fault", "loaded_digests", b"loaded_digests", "maintenance_digest", b"maintenance_digest", "names_fault", b"names_fault", "plain", b"plain", "port_faults", b"port_faults", "proxy_fault", b"proxy_fault", "service_faults", b"service_faults", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__loaded_digests: _TypeAlias = _typing.Literal["loaded_digests"]  # noqa: Y015
+    _WhichOneofArgType__loaded_digests: _TypeAlias = _typing.Literal["_loaded_digests", b"_loaded_digests"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__loaded_digests) -> _WhichOneofReturnType__loaded_digests | None: ...
 
 Global___NodeNetwork: _TypeAlias = NodeNetwork  # noqa: Y015
 

@@ -26,7 +26,7 @@ from cloudless.rpc.v1 import common_pb2 as cloudless_dot_rpc_dot_v1_dot_common__
 from cloudless.rpc.v1 import objects_pb2 as cloudless_dot_rpc_dot_v1_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/project.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"x\n\x13ListProjectsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x91\x01\n\x14ListProjectsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x08projects\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.ProjectOverview\x12\x12\n\nnext_token\x18\x03 \x01(\t\"\xbf\x02\n\x0fProjectOverview\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x33\n\x08services\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.ServiceOverview\x12/\n\x06routes\x18\x03 \x03(\x0b\x32\x1f.cloudless.rpc.v1.RouteOverview\x12\x31\n\x07volumes\x18\x04 \x03(\x0b\x32 .cloudless.rpc.v1.VolumeOverview\x12\x36\n\x0clast_release\x18\x05 \x01(\x0b\x32 .cloudless.rpc.v1.ReleaseSummary\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x1d\n\x15uses_external_storage\x18\x07 \x01(\x08\x12\x12\n\npreview_of\x18\x08 \x01(\t\"\xde\x01\n\x0fServiceOverview\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65sired\x18\x03 \x01(\x05\x12\x0f\n\x07running\x18\x04 \x01(\x05\x12\r\n\x05ready\x18\x05 \x01(\x05\x12\x0f\n\x07unknown\x18\x06 \x01(\x05\x12\x12\n\nrestarting\x18\x07 \x01(\x05\x12\r\n\x05image\x18\x08 \x01(\t\x12\x1c\n\x0frollout_failure\x18\t \x01(\tH\x00\x88\x01\x01\x12\x17\n\x0flast_run_failed\x18\n \x01(\x08\x42\x12\n\x10_rollout_failure\"X\n\rRouteOverview\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x19\n\x11\x63\x65rtificate_state\x18\x04 \x01(\t\"\xa7\x01\n\x0eVolumeOverview\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x19\n\x11last_backup_at_ms\x18\x02 \x01(\x03\x12\x19\n\x11\x62\x61\x63kups_scheduled\x18\x03 \x01(\x08\x12\x15\n\rstandby_state\x18\x04 \x01(\t\x12\x1a\n\x11has_origin_backup\x18\xda\x14 \x01(\x08\x12\x1e\n\x15is_backup_on_own_node\x18\xdb\x14 \x01(\x08\x32o\n\x0eProjectService\x12]\n\x0cListProjects\x12%.cloudless.rpc.v1.ListProjectsRequest\x1a&.cloudless.rpc.v1.ListProjectsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/rpc/v1/project.proto\x12\x10\x63loudless.rpc.v1\x1a\x1d\x63loudless/rpc/v1/common.proto\x1a\x1e\x63loudless/rpc/v1/objects.proto\"x\n\x13ListProjectsRequest\x12+\n\x04read\x18\x01 \x01(\x0b\x32\x1d.cloudless.rpc.v1.ReadOptions\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"\x91\x01\n\x14ListProjectsResponse\x12\x30\n\x06header\x18\x01 \x01(\x0b\x32 .cloudless.rpc.v1.ResponseHeader\x12\x33\n\x08projects\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.ProjectOverview\x12\x12\n\nnext_token\x18\x03 \x01(\t\"\xd4\x02\n\x0fProjectOverview\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x33\n\x08services\x18\x02 \x03(\x0b\x32!.cloudless.rpc.v1.ServiceOverview\x12/\n\x06routes\x18\x03 \x03(\x0b\x32\x1f.cloudless.rpc.v1.RouteOverview\x12\x31\n\x07volumes\x18\x04 \x03(\x0b\x32 .cloudless.rpc.v1.VolumeOverview\x12\x36\n\x0clast_release\x18\x05 \x01(\x0b\x32 .cloudless.rpc.v1.ReleaseSummary\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x1d\n\x15uses_external_storage\x18\x07 \x01(\x08\x12\x12\n\npreview_of\x18\x08 \x01(\t\x12\x13\n\nis_removed\x18\xb6\x16 \x01(\x08\"\xde\x01\n\x0fServiceOverview\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65sired\x18\x03 \x01(\x05\x12\x0f\n\x07running\x18\x04 \x01(\x05\x12\r\n\x05ready\x18\x05 \x01(\x05\x12\x0f\n\x07unknown\x18\x06 \x01(\x05\x12\x12\n\nrestarting\x18\x07 \x01(\x05\x12\r\n\x05image\x18\x08 \x01(\t\x12\x1c\n\x0frollout_failure\x18\t \x01(\tH\x00\x88\x01\x01\x12\x17\n\x0flast_run_failed\x18\n \x01(\x08\x42\x12\n\x10_rollout_failure\"X\n\rRouteOverview\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x19\n\x11\x63\x65rtificate_state\x18\x04 \x01(\t\"\xa7\x01\n\x0eVolumeOverview\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x19\n\x11last_backup_at_ms\x18\x02 \x01(\x03\x12\x19\n\x11\x62\x61\x63kups_scheduled\x18\x03 \x01(\x08\x12\x15\n\rstandby_state\x18\x04 \x01(\t\x12\x1a\n\x11has_origin_backup\x18\xda\x14 \x01(\x08\x12\x1e\n\x15is_backup_on_own_node\x18\xdb\x14 \x01(\x08\x32o\n\x0eProjectService\x12]\n\x0cListProjects\x12%.cloudless.rpc.v1.ListProjectsRequest\x1a&.cloudless.rpc.v1.ListProjectsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,13 +38,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTPROJECTSRESPONSE']._serialized_start=238
   _globals['_LISTPROJECTSRESPONSE']._serialized_end=383
   _globals['_PROJECTOVERVIEW']._serialized_start=386
-  _globals['_PROJECTOVERVIEW']._serialized_end=705
-  _globals['_SERVICEOVERVIEW']._serialized_start=708
-  _globals['_SERVICEOVERVIEW']._serialized_end=930
-  _globals['_ROUTEOVERVIEW']._serialized_start=932
-  _globals['_ROUTEOVERVIEW']._serialized_end=1020
-  _globals['_VOLUMEOVERVIEW']._serialized_start=1023
-  _globals['_VOLUMEOVERVIEW']._serialized_end=1190
-  _globals['_PROJECTSERVICE']._serialized_start=1192
-  _globals['_PROJECTSERVICE']._serialized_end=1303
+  _globals['_PROJECTOVERVIEW']._serialized_end=726
+  _globals['_SERVICEOVERVIEW']._serialized_start=729
+  _globals['_SERVICEOVERVIEW']._serialized_end=951
+  _globals['_ROUTEOVERVIEW']._serialized_start=953
+  _globals['_ROUTEOVERVIEW']._serialized_end=1041
+  _globals['_VOLUMEOVERVIEW']._serialized_start=1044
+  _globals['_VOLUMEOVERVIEW']._serialized_end=1211
+  _globals['_PROJECTSERVICE']._serialized_start=1213
+  _globals['_PROJECTSERVICE']._serialized_end=1324
 # @@protoc_insertion_point(module_scope)

@@ -92,6 +92,7 @@ class ProjectOverview(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     USES_EXTERNAL_STORAGE_FIELD_NUMBER: _builtins.int
     PREVIEW_OF_FIELD_NUMBER: _builtins.int
+    IS_REMOVED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     updated_at_ms: _builtins.int
     """The time of the most recent change to a workload."""
@@ -99,6 +100,8 @@ class ProjectOverview(_message.Message):
     """Whether a workload can write to a host path, a network drive or a driver's volume. Backups omit such storage."""
     preview_of: _builtins.str
     """For a preview, the namespace of its project."""
+    is_removed: _builtins.bool
+    """Whether the project has releases, but all of its Compose services have been removed."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceOverview]:
         """The workloads, sorted by name."""
@@ -124,10 +127,11 @@ class ProjectOverview(_message.Message):
         updated_at_ms: _builtins.int = ...,
         uses_external_storage: _builtins.bool = ...,
         preview_of: _builtins.str = ...,
+        is_removed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_release", b"last_release"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_release", b"last_release", "namespace", b"namespace", "preview_of", b"preview_of", "routes", b"routes", "services", b"services", "updated_at_ms", b"updated_at_ms", "uses_external_storage", b"uses_external_storage", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_removed", b"is_removed", "last_release", b"last_release", "namespace", b"namespace", "preview_of", b"preview_of", "routes", b"routes", "services", b"services", "updated_at_ms", b"updated_at_ms", "uses_external_storage", b"uses_external_storage", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -92,7 +92,7 @@ function isBlocked({ state, response }) {
 }
 
 function statusCard(context, change, status) {
-  const { namespace, name, state, reason, message, response } = status;
+  const { namespace, name, state, reason, message, routeFaults = [], response } = status;
   const logs = to("projects", namespace, "logs") + query({ workload: name });
   return h("div", { class: "change-card", "data-key": `${namespace}/${name}` },
     h("div", { class: "change-heading" },
@@ -100,7 +100,9 @@ function statusCard(context, change, status) {
       badge(describeReason(status), TONES[state])),
     reason === "progressing" && progressBar(name, response),
     h("p", {}, formatMessage(message)),
+    noticeList(routeFaults, "warning"),
     buttonRow(
+      routeFaults.length > 0 && linkButton("View routes", to("projects", namespace, "routes")),
       response && linkButton("View logs", logs, { label: `View logs of ${name}` }),
       isBlocked(status) && workloadRollbackButton(context, change, status)));
 }

@@ -1,6 +1,7 @@
 // Track the outcome of a change to one workload. The coordinator decides whether a rollout has succeeded.
 
 import { get } from "../api.js";
+import { describeUnreadyHosts } from "./unready_hosts.js";
 import { hasPendingStart, pathOf } from "./workloads.js";
 
 const SUCCEEDED_INTERVAL_MS = 4000;
@@ -11,13 +12,16 @@ export class RolloutTracker {
     Object.assign(this, { _target: { namespace, name }, _generation: Number(generation), _removed: removed });
   }
 
-  // Return {namespace, name, state, reason, message, response}. A successful rollout is still checked, but less often,
-  // because its tasks can crash soon afterward.
+  // Return {namespace, name, state, reason, message, routeFaults, response}. A successful rollout is still checked, but
+  // less often, because its tasks can crash soon afterward.
   async read(signal) {
     const hasSucceeded = this._status?.state === "succeeded";
     if (hasSucceeded && (this._removed || Date.now() - this._readAtMs < SUCCEEDED_INTERVAL_MS)) return this._status;
     const response = await this._fetch(signal);
-    const outcome = this._removed ? evaluateRemoval(response) : this._evaluateRollout(response);
+    let outcome = this._removed ? evaluateRemoval(response) : this._evaluateRollout(response);
+    if (!this._removed && outcome.state === "succeeded" && response.workload.record.spec.service?.routes?.length) {
+      outcome = await this._evaluateRoutes(outcome, signal);
+    }
     this._readAtMs = Date.now();
     // A later change does not turn a completed rollout into a failure.
     if (!hasSucceeded || outcome.reason !== "superseded") this._status = { ...outcome, ...this._target, response };
@@ -49,6 +53,12 @@ export class RolloutTracker {
     return outcome.state === "pending" && lastCrash
       ? { ...outcome, reason: "restarting", message: `A new container has crashed: ${lastCrash}` }
       : outcome;
+  }
+
+  async _evaluateRoutes(outcome, signal) {
+    const { waits, faults: routeFaults } = await describeUnreadyHosts(this._target, signal);
+    if (!waits.length) return { ...outcome, routeFaults };
+    return { state: "pending", reason: "publishing", message: waits.join(" "), routeFaults };
   }
 }
 

@@ -21,14 +21,14 @@ export function assessProject(summary, status, isStatusCurrent = true) {
   const services = summary.services.map((service) => assessService(summary.namespace, service, status));
   const isComplete = Boolean(status) && isStatusCurrent && !Number(status.clusterProblemsOmitted);
   const protection = assessProtection(summary, status && problems, isComplete);
-  return { ...summary, services, problems, protection, ...assessHealth(services, problems, isComplete) };
+  return { ...summary, services, problems, protection, ...assessHealth(summary, services, problems, isComplete) };
 }
 
-function assessHealth(services, problems, hasAllProblems) {
+function assessHealth({ isRemoved }, services, problems, hasAllProblems) {
   const tones = new Set(services.map((service) => service.tone));
   if (problems.length) tones.add("odd");
   const tone = TONES_BY_URGENCY.find((candidate) => tones.has(candidate));
-  if (!tone) return { tone: "idle", health: "no services" };
+  if (!tone) return { tone: "idle", health: isRemoved ? "removed" : "no services" };
   const isPlanned = problems.length > 0 && problems.every(({ kind }) => kind === "site-maintenance");
   if (isPlanned && tone === "odd") return { tone, health: "in maintenance" };
   if (tone === "good" && !hasAllProblems) return { tone: "idle", health: "health unknown" };

@@ -33,15 +33,15 @@ export function fact(label, ...content) {
   return h("div", {}, h("dt", {}, label), h("dd", {}, ...content));
 }
 
-export function releaseFact({ namespace, lastRelease: release, updatedAtMs }) {
+export function releaseFact({ namespace, lastRelease: release, updatedAtMs, isRemoved }) {
   if (!release) return fact("Last change", timeAgo(updatedAtMs) || "None");
-  const status = word(release.status, "RELEASE_STATUS_");
+  const status = isRemoved ? "was removed" : word(release.status, "RELEASE_STATUS_");
   const author = formatActor(release.createdBy);
   // "Healthy" is the outcome of the deployment, and would contradict the badge of a project that has failed since.
   const text = `#${release.number} ${status === "healthy" ? "succeeded" : status}`;
   return fact("Last release",
     h("a", { class: `state ${toneOf(status)}`, href: to("projects", namespace, "releases") }, text),
-    h("p", { class: "dim" }, timeAgo(release.createdAtMs), author && ` by ${author}`));
+    h("p", { class: "dim" }, isRemoved && "Deployed ", timeAgo(release.createdAtMs), author && ` by ${author}`));
 }
 
 export function dataFact({ namespace, protection, usesExternalStorage }, ...actions) {

@@ -44,14 +44,25 @@ def follow(page, name):
     page.get_by_role("link", name=name, exact=True).first.press("Enter")
 
 
-def apply_plan(page, verb, outcome="succeeded"):
+def follow_the_rollback(page, team):
+    dialog = page.get_by_role("dialog")
+    result = dialog.get_by_text("The cluster has rolled back to release 2")
+    result.or_(dialog.get_by_role("button", name="Roll back")).first.wait_for()
+    assert result.is_visible()
+    assert team.proxy.request(SIBLING_HOST, team.root_pem, "GET", "/mode").text == "second\n"
+    output = dialog.locator("[data-output=web]")
+    assert "panic: unknown mode broken" in output.inner_text()
+    assert "/logs?workload=web&task=" in output.get_by_role("link").get_attribute("href")
+
+
+def apply_plan(page, team, verb, outcome="succeeded"):
     page.wait_for_selector("[data-step=plan]")
     assert audit(page, f"dialog plan {verb}") == []
     click(page.locator("[data-step=plan]"), verb)
-    page.wait_for_selector(f"[data-outcome={outcome}]")
+    page.wait_for_selector("[data-step=result]")
     if outcome == "failed":
-        wait_for_text(page, "The cluster has rolled back to release 2")
-        assert "panic: unknown mode broken" in page.locator("[data-output=web]").inner_text()
+        follow_the_rollback(page, team)
+    page.wait_for_selector(f"[data-outcome={outcome}]")
     assert audit(page, f"dialog rollout {outcome}") == []
     page.keyboard.press("Escape")
 
@@ -87,20 +98,20 @@ def invite_operator(admin):
     return admin.get_by_label("One-time link").input_value()
 
 
-def deploy(page):
+def deploy(page, team):
     follow(page, "shop")
     follow(page, "Deploy")
     page.get_by_label("compose.yaml").fill(COMPOSE_FILE)
     click(page, "Review changes")
-    apply_plan(page, "Deploy")
+    apply_plan(page, team, "Deploy")
 
 
-def set_mode(page, mode, outcome):
+def set_mode(page, team, mode, outcome):
     follow(page, "Services")
     page.get_by_role("button", name="Variables").press("Enter")
     submit(page, "Review changes", {"Value of MODE": mode})
     assert mode in page.locator("[data-step=plan]").inner_text()
-    apply_plan(page, "Apply", outcome)
+    apply_plan(page, team, "Apply", outcome)
 
 
 def find_the_rollback_on_the_home_page(page):
@@ -127,13 +138,12 @@ def test_deploy_edit_roll_back_debug_and_restore(published, tmp_path):
     page = published.open_link(invite_operator(admin))
     admin.close()
 
-    deploy(page)
-    wait_for_file(published, "/mode", "first")
-    set_mode(page, "second", "succeeded")
+    deploy(page, published)
+    assert published.proxy.request(SIBLING_HOST, published.root_pem, "GET", "/mode").text == "first\n"
+    set_mode(page, published, "second", "succeeded")
     wait_for_file(published, "/mode", "second")
-    set_mode(page, "broken", "failed")
+    set_mode(page, published, "broken", "failed")
     find_the_rollback_on_the_home_page(page)
-    wait_for_file(published, "/mode", "second")
 
     follow(page, "Logs")
     page.get_by_label("Search").fill("panic")

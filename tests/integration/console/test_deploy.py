@@ -4,6 +4,7 @@ import pytest
 
 from tests.docker_engine import IMAGE, find_lack
 from tests.integration.cluster_spec import with_cluster
+from tests.integration.console.page_audit import audit
 from tests.integration.console.team import SHARED_CONSOLE_CLUSTER
 from tests.integration.console_page import go
 
@@ -56,6 +57,28 @@ def create_project(page):
     confirm(page)
 
 
+def remove_project_and_create_it_again(page):
+    go(page, "projects/pasted/deploy")
+    press(page, "Remove project")
+    review(page)
+    page.get_by_label("Type pasted to confirm").fill("pasted")
+    confirm(page, "Remove project")
+    go(page, "")
+    card = page.locator("[data-project=pasted]")
+    card.get_by_text("removed", exact=True).wait_for()
+    assert "succeeded" not in card.inner_text()
+    assert audit(page, "removed project") == []
+
+    go(page, "deploy")
+    page.get_by_label("Project name").fill("pasted")
+    page.get_by_label("Variables").fill("MODE=two\nKEY=canary")
+    page.get_by_label("compose.yaml").fill(COMPOSE_FILE)
+    review(page)
+    assert "volume data was kept when the project was removed" in page.locator("dialog").inner_text()
+    assert audit(page, "plan with a kept volume") == []
+    confirm(page)
+
+
 def edit_variables(page):
     go(page, "projects/pasted/deploy")
     page.get_by_text("This file was deployed").wait_for()
@@ -102,6 +125,7 @@ def test_the_lifecycle_of_a_pasted_project(team, tmp_path):
     page = team.open("deploy")
     create_project(page)
     edit_variables(page)
+    remove_project_and_create_it_again(page)
     edit_manifest_during_a_restart(page, team)
     team.run(f"{compose} up -d --same-project")
     assert team.run(f"{compose} exec -T app cat /data/first /run/secrets/key").split() == ["one", "canary"]

@@ -1,5 +1,6 @@
 """An operator repairs a site without the CLI, and a viewer cannot."""
 
+import signal
 import time
 
 import pytest
@@ -14,6 +15,7 @@ from tests.integration.console_page import go
 
 pytestmark = [pytest.mark.integration, pytest.mark.docker, with_cluster(PUBLISHED_CLUSTER)]
 HOST = "www.shop.localhost"
+SECOND_HOST = "store.localhost"
 COMPOSE_FILE = f"""\
 # The storefront
 services:
@@ -67,7 +69,10 @@ def add_domain_with_wrong_port(page):
     wait_for_text(page, "must be a number from 1 to 65535")
     assert not audit(page, "add domain")
     submit(page, "Review changes", {"Port": "3000"})
-    apply_plan(page, "Apply")
+    click(page.locator("[data-step=plan]"), "Apply")
+    wait_for_text(page, f"Visitors cannot reach {HOST} over HTTPS")
+    assert not audit(page, "domain without a certificate")
+    close_after(page, "is complete")
 
 
 def upload_missing_certificate(page, authority):
@@ -104,6 +109,23 @@ def correct_port_and_replace_certificate(page, authority):
     click(page, f"Replace certificate {HOST}")
     upload(page, "Replace", *authority.issue("*.shop.localhost"))
     close_after(page, f"It is used for {HOST}")
+
+
+def add_and_remove_second_domain(page, team):
+    """The stopped agent cannot reload its proxy, so the dialog must wait."""
+    click(page, "Add domain")
+    submit(page, "Review changes", {"Domain": SECOND_HOST})
+    page.wait_for_selector("[data-step=plan]")
+    team.cluster.signal("agent-1", signal.SIGSTOP)
+    try:
+        click(page.locator("[data-step=plan]"), "Apply")
+        wait_for_text(page, f"Waiting for the proxies to serve {SECOND_HOST}")
+    finally:
+        team.cluster.signal("agent-1", signal.SIGCONT)
+    close_after(page, "is complete")
+    assert team.proxy.find_status(SECOND_HOST, team.root_pem) == 200
+    page.get_by_role("button", name=f"Remove: https://{SECOND_HOST}").click()
+    apply_plan(page, "Remove")
 
 
 def change_password_and_deploy(page):
@@ -157,6 +179,7 @@ def test_a_site_is_repaired_in_the_console(published):
     upload_missing_certificate(page, Authority())
     correct_port_and_replace_certificate(page, authority)
     wait_for_site(published, authority)
+    add_and_remove_second_domain(page, published)
     change_password_and_deploy(page)
     check_viewer(published.sign_in("reader --role viewer --all-namespaces"))
 

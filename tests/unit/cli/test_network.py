@@ -2,15 +2,18 @@
 
 import json
 import socket
+from types import SimpleNamespace
 
 import pytest
 
 from cloudless.client.operations.network import route_probe
+from cloudless.client.operations.polling import wait_exposed
 from cloudless.client.transport import rpc_catalog
 from cloudless.rpc.v1 import network_pb2 as pb
 from cloudless.rpc.v1 import workload_pb2
 from tests.unit.cli.commands_fixtures import run
 from tests.unit.cli.scripted_coordinator import FakeCoordinator
+from tests.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -121,6 +124,16 @@ def test_apply_prints_addresses_and_keeps_its_one_line_for_scripts(coordinator):
     said = run(coordinator, "workload", "apply", "-f", "example:ingress", "--no-wait")
     assert said.stdout == "workload/web created\n"
     assert said.stderr == "  url        https://app.test\n  warning:   no proxy\n"
+
+
+def test_a_deployment_waits_for_the_proxies_but_not_for_a_public_certificate():
+    reasons = iter(["loading", "loading", "ordering", "loading"])
+
+    def call(method, request):
+        return workload_pb2.GetWorkloadResponse(exposure={"unready_hosts": {"app.test": next(reasons)}})
+
+    exposure = wait_exposed(SimpleNamespace(call=call), workload_pb2.ApplyResult(name="web"), DEADLINE_S)
+    assert dict(exposure.unready_hosts) == {"app.test": "ordering"}
 
 
 def test_plan_shows_only_the_routes_that_change(coordinator):

@@ -80,6 +80,7 @@ def test_three_projects_fit_in_80_columns(coordinator):
     [
         ({"services": []}, "no services"),
         ({"preview_of": "production"}, "running"),
+        ({"services": [], "is_removed": True, "last_release": {"number": 4}}, "removed"),
         ({"services": [WEB, {"state": "PENDING", "restarting": 1}]}, "failing"),
         ({"services": [WEB, {"state": "COMPLETED"}]}, "healthy"),
         ({"services": [WEB, {"state": "SCHEDULED", "last_run_failed": True}]}, "degraded"),

@@ -56,6 +56,7 @@ from cloudless.core.network.proxy.plan_changes import (
 )
 from cloudless.core.network.proxy.request_log import find_unlogged_routes
 from cloudless.core.network.proxy.reverse_proxy_handlers import MARKER_DELAY_S, UPSTREAM_EXPIRY_S
+from cloudless.core.network.proxy.route_digests import digest_plan
 from cloudless.core.network.proxy.served_routes import (
     Item,
     ServedRoute,
@@ -121,6 +122,8 @@ class Proxy:
         self._fault = ""
         self._ports = (0, 0)
         self._console_host = ""
+        self._reported_plan: tuple[Item, ...] = ()
+        self._loaded_digests: str | None = None
         self._maintenance = MaintenanceReport()
         self._maintenance_ranges: dict[str, tuple[str, ...]] = {}
 
@@ -175,6 +178,7 @@ class Proxy:
             https_port=self._ports[1],
             console_host=self._console_host,
             maintenance_digest=self._maintenance.digest,
+            loaded_digests=self._loaded_digests,
         )
 
     def list_conditions(self) -> list[NodeCondition]:
@@ -354,14 +358,23 @@ class Proxy:
         self.health.error = "" if any(self._supervisor.ports) else fault  # a running proxy serves the other routes
         if fault and fault != self._fault:
             logger.warning("proxy: {}", fault)
-        status = (fault, self._supervisor.ports, self._supervisor.conditions, self._supervisor.console_host)
-        if status != (self._fault, self._ports, self._conditions, self._console_host):
-            self._fault, self._ports, self._conditions, self._console_host = status
+        supervisor = self._supervisor
+        status = (fault, supervisor.ports, supervisor.conditions, supervisor.console_host, self._digest_loaded_plan())
+        if status != (self._fault, self._ports, self._conditions, self._console_host, self._loaded_digests):
+            self._fault, self._ports, self._conditions, self._console_host, self._loaded_digests = status
             self._on_changed()
         if self._maintenance.update(
             self._supervisor.loaded, self._writer.written, lacks_pages=self._writer.lacks_pages
         ):
             self._on_changed()
+
+    def _digest_loaded_plan(self) -> str | None:
+        """The status is updated every second, so the digests are computed only after a reload."""
+        loaded = self._supervisor.loaded if any(self._supervisor.ports) else ()
+        if loaded is self._reported_plan:
+            return self._loaded_digests
+        self._reported_plan = loaded
+        return digest_plan(loaded) if loaded else None
 
 
 async def _wait(event: asyncio.Event, timeout_s: float | None) -> None:

@@ -16,7 +16,7 @@ from cloudless.client.compose.safeguards.folder_deletions import describe_deleti
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.safeguards.checkout_changes import find_renamed_project
-from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
+from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions, describe_reused_volumes
 from cloudless.core.compose.safeguards.facts import SafeguardFacts
 from cloudless.core.compose.safeguards.risk import RENAME_REMEDY
 from cloudless.core.compose.safeguards.table import list_risks, list_violations
@@ -75,7 +75,7 @@ def report_effects(client: Client, prepared: PreparedProject, facts: SafeguardFa
         latest = prepared.cluster.record.origins[0]
         if latest != detect_origin(client, prepared.project.directory):
             report(f"note: project {prepared.project.name} was last deployed by {latest.user} from {latest}")
-    for note in describe_adoptions(facts.volumes):
+    for note in (*describe_adoptions(facts.volumes), *describe_reused_volumes(facts.volumes)):
         report(f"note: {note}")
     for deletion in checkout.folder_deletions:
         if deletion.paths:

@@ -33,7 +33,7 @@ from cloudless.coordinator.workers.fair_queue import FairQueue
 from cloudless.coordinator.workers.planner_thread import check_task_limit
 from cloudless.core.compose.plan.view_observation import observe_project
 from cloudless.core.compose.safeguards.console_changes import find_checkout
-from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions
+from cloudless.core.compose.safeguards.detached_volumes import describe_adoptions, describe_reused_volumes
 from cloudless.core.compose.safeguards.facts import FrontEnd
 from cloudless.core.compose.safeguards.risk import build_risk_error
 from cloudless.core.compose.self_contained.cluster_problems import locate_problems
@@ -187,6 +187,7 @@ class ComposeDeployHandler:
         response.confirmations.extend(map(escape_controls, deployment.list_confirmations()))
         response.plan.risks.extend(deployment.list_risks())
         response.plan.warnings.extend((*submission.contents.warnings, *converted.warnings))
+        response.plan.warnings.extend(describe_reused_volumes(deployment.facts.volumes))
         response.plan.notes.extend((*converted.notes, *describe_adoptions(deployment.facts.volumes)))
         response.plan.notes.extend(
             f"image {requirement.name} is not built or pulled; the copy that was pushed to the cluster is used"

@@ -9,6 +9,7 @@ from functools import cached_property
 from cloudless.coordinator.identity.caller import allowed_namespaces
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.network.certificates.status import CertificateStatus, list_certificate_statuses
+from cloudless.core.network.external_access.host_readiness import map_unready_hosts
 from cloudless.core.network.external_access.network_warnings import list_faults
 from cloudless.core.network.external_access.node_network_status import NetworkNode, list_nodes
 from cloudless.core.network.external_access.workload_addresses import list_entries
@@ -46,6 +47,7 @@ class ExposureBuilder:
             entries=entries,
             faults=list_faults(record, self._nodes, self._certificates if routed else {}),
             proxy_starting=routed and any(node.starts_proxy for node in self._nodes),
+            unready_hosts=map_unready_hosts(record, self._nodes, self._certificates) if routed else {},
         )
 
     @cached_property

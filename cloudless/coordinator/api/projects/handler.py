@@ -17,6 +17,7 @@ from cloudless.coordinator.api.workload_cache import WorkloadMessageCache
 from cloudless.coordinator.identity.caller import allowed_namespaces, may_see
 from cloudless.core.backups.volumes.catalog import is_paused, resolve_policy
 from cloudless.core.backups.volumes.storage_nodes import LOCATION_PREFIX
+from cloudless.core.compose.releases.services import list_services
 from cloudless.core.compose.releases.status import evaluate_release
 from cloudless.core.model import RolloutPhase, WorkloadRecord
 from cloudless.core.network.certificates.status import list_certificate_statuses
@@ -134,3 +135,4 @@ def _add_releases(view: View, projects: Projects, now_ms: int) -> None:
         if (stored := find_project(view, namespace)) is not None:
             release = evaluate_release(view, namespace, stored.releases[-1], now_ms)
             codec.write_into(replace(hide_foreign_kills(release), changes=()), project.last_release)
+            project.is_removed = not list_services(view, namespace)

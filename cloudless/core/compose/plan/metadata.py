@@ -29,7 +29,7 @@ def build_deployment_record(
     """Return the metadata of a single deployment. Claims and a node that the deployment does not use are omitted."""
     manifests = desired.conversion.manifests.values()
     folders = set(list_values(manifests, "volumes", "folder")) & set(list_values(manifests, "volumes", "claim"))
-    volumes = {name for manifest in manifests for name in _list_volume_names(manifest)} - folders
+    volumes = {name for manifest in manifests for name in list_volume_names(manifest)} - folders
     pinned_nodes = {
         ((manifest["spec"].get("placement") or {}).get("nodeSelector") or {}).get(NODE_LABEL)
         for manifest in desired.full_conversion.manifests.values()
@@ -96,7 +96,7 @@ def select_host_path_node(
     return min(usable_memory_mb, key=lambda node: (-usable_memory_mb[node], node), default="")
 
 
-def _list_volume_names(manifest: Manifest) -> set[str]:
+def list_volume_names(manifest: Manifest) -> set[str]:
     """Return the names of the persistent volumes that a manifest uses. For a workload, use `list_mounted`."""
     workload = manifest["metadata"]["name"]
     persistent = (mount for mount in manifest["spec"].get("volumes", ()) if mount.get("persistent"))

@@ -38,7 +38,8 @@ def find_checkout(record: ProjectRecord) -> Origin | None:
 
 
 def find_unloaded_file(facts: SafeguardFacts) -> Iterator[Risk]:
-    if facts.unloaded_author:
+    """The stored file of a removed project is not a concurrent change."""
+    if facts.unloaded_author and facts.observed.services:
         problem = f"{facts.unloaded_author} has deployed a Compose file that you have not loaded into the editor"
         yield Risk(RiskKind.CONCURRENT_RELEASE, problem, "your file would replace it")
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from cloudless.core.compose.names import PART_LENGTH_MAX, to_hashed_name
 from cloudless.core.compose.plan.desired_state import DesiredProject
 from cloudless.core.compose.plan.manifests import Manifest, list_values
+from cloudless.core.compose.plan.metadata import list_volume_names
 from cloudless.core.compose.plan.observed_state import ObservedProject
 from cloudless.core.compose.plan.project_workloads import mounts_volume, strip_slot
 from cloudless.core.compose.project_record import ProjectRecord
@@ -71,6 +72,18 @@ def describe_adoptions(inputs: VolumeInputs) -> Iterator[str]:
                 f"Compose volume `name: {name}` now uses the existing cluster volume {claim}; if you change the "
                 "`name` field, it will use a different cluster volume"
             )
+
+
+def describe_reused_volumes(inputs: VolumeInputs) -> Iterator[str]:
+    """Yield a note if a removed project is deployed again with the volumes that it has left behind."""
+    if inputs.observed.services:
+        return
+    mounted = {
+        name for manifest in inputs.desired.conversion.manifests.values() for name in list_volume_names(manifest)
+    }
+    reused = mounted & inputs.record.volumes & set(map(strip_slot, inputs.volumes))
+    for name in sorted(reused):
+        yield f"volume {name} was kept when the project was removed, so the services start with its existing data"
 
 
 def _find_unrecorded_renames(inputs: VolumeInputs) -> Iterator[Risk]:

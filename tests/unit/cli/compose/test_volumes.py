@@ -55,6 +55,14 @@ def test_a_name_that_resembles_an_earlier_key_is_another_volume(compose, cluster
     assert len(cluster.volume_names()) == 2
 
 
+def test_the_volume_that_a_removed_project_gets_back_is_named(compose, cluster):
+    note = "volume db was kept when the project was removed"
+    write_db("db", None)
+    assert note not in compose(*UP).stderr + compose(*UP).stderr
+    compose("down")
+    assert note in compose(*UP).stderr
+
+
 def test_an_existing_project_keeps_its_volume_and_then_follows_the_name(compose, cluster):
     deploy_with_0_3(compose, cluster, "db")
     write_db("db", "app_prod")

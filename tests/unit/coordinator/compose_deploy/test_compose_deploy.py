@@ -2,12 +2,14 @@
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from cloudless.adapters.manifest_reader.compose_process import convert_in_subprocess
 from cloudless.coordinator.api.compose_deploy import handler
 from cloudless.coordinator.api.compose_deploy.project_store import get_record
+from cloudless.coordinator.api.projects.handler import ProjectHandler
 from cloudless.core import keys
 from cloudless.core.compose.bind_mounts import BindMounts
 from cloudless.core.compose.plan.manifests import as_stopped
@@ -18,6 +20,7 @@ from cloudless.core.manifest import to_manifest
 from cloudless.core.model import Role, SecretRecord
 from cloudless.core.plan import Change
 from cloudless.errors import Conflict, InvalidSpec, TooLarge
+from cloudless.rpc.v1.project_pb2 import ListProjectsRequest
 from cloudless.rpc.v1.secret_pb2 import GetConfigRequest
 from cloudless.rpc.v1.workload_pb2 import ApplyWorkloadRequest
 from tests.unit.coordinator.compose_deploy.compose_deploy_fixtures import ENV, SHOP
@@ -249,6 +252,30 @@ async def test_a_removal_follows_the_reverse_dependency_order_and_keeps_volumes(
     assert (await shop.read_source()).compose_file == SHOP
     done = await shop.remove(plan_revision=planned.header.revision, delete_source=True)
     assert (done.workloads, list(done.volumes), (await shop.read_source()).version) == ([], ["data"], 0)
+
+
+async def test_a_removed_project_is_created_again_with_its_volume_and_without_a_conflict(shop):
+    async def is_removed():
+        listed = await ProjectHandler(SimpleNamespace(access=shop.service.access)).ListProjects(request, None)
+        return listed.projects[0].is_removed
+
+    request = ListProjectsRequest(namespace="shop")
+    await shop.deploy(SHOP, ENV)
+    await shop.add_volume("data")
+    assert not await is_removed()
+    assert "was kept" not in str((await shop.plan(SHOP, ENV)).plan.warnings)
+    deletion = Change(deletes=(keys.workload("shop", "web"), keys.workload("shop", "db")))
+    await shop.service.cluster.committer.commit(deletion, timeout_s=DEADLINE_S)
+    await shop.service.cluster.replica.linearize(timeout_s=DEADLINE_S)
+    assert await is_removed()
+    planned = await shop.plan(SHOP, ENV, source_version=0)
+    assert (planned.confirmations, planned.plan.risks) == ([], [])
+    assert [warning for warning in planned.plan.warnings if "was kept" in warning] == [
+        "volume data was kept when the project was removed, so the services start with its existing data"
+    ]
+    assert "was kept" not in str((await shop.plan("services: {db: {image: db}}")).plan.warnings)
+    await shop.deploy(SHOP, ENV, source_version=0)
+    assert not await is_removed()
 
 
 async def test_a_removal_detects_a_concurrent_change(shop):
