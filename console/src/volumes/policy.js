@@ -38,7 +38,7 @@ export function openPolicy(context, subject) {
     const showForm = (values) => ask({
       title, fields: fields.map((field) => ({ ...field, value: values[field.name] })), verb: "Review changes",
       async run(settings) {
-        await validate(context, buildRequest(subject, policy, settings), fields);
+        await validate(context, buildRequest(subject, policy, settings));
         confirmPolicy(context, subject, title, policy, settings, () => showForm(settings));
       },
     });
@@ -51,18 +51,9 @@ function buildRequest({ namespace, name }, policy, settings) {
   return { namespace, volume: name, ...Object.fromEntries(changes) };
 }
 
-// Throw the coordinator's error, with the labels of the fields. The previous release lacks the method.
-async function validate({ access }, request, fields) {
-  if (!access.may(operationOf(VALIDATE), request.namespace)) return;
-  try {
-    await callMethod(VALIDATE, request, { isRead: true });
-  } catch (error) {
-    for (const problem of error.problems ?? []) {
-      const name = problem.field?.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
-      problem.field = fields.find((field) => field.name === name)?.label ?? problem.field;
-    }
-    throw error;
-  }
+// The previous release lacks the method.
+async function validate({ access }, request) {
+  if (access.may(operationOf(VALIDATE), request.namespace)) await callMethod(VALIDATE, request, { isRead: true });
 }
 
 // A user who is bound to namespaces cannot list the targets, but can enter a name.
