@@ -30,7 +30,7 @@ _HEALTH_BY_STATE = {
     "SCHEDULED": "healthy",
 }
 _HEALTH_BY_SEVERITY = {"critical": "failing", "error": "degraded"}
-_HEALTH_BY_ROUTE_STATE = {"READY": "healthy", "MAINTENANCE": "maintenance"}
+_HEALTH_BY_ROUTE_STATE = {"READY": "healthy", "MAINTENANCE": "maintenance", "FAILING": "failing"}
 _RELEASE_NOTES = {
     objects_pb2.RELEASE_STATUS_DEPLOYING: " deploying",
     objects_pb2.RELEASE_STATUS_FAILED: " failed",

@@ -16,6 +16,7 @@ each step on the current cluster state, so `up` is idempotent and can be repeate
 from __future__ import annotations
 
 import copy
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -76,7 +77,7 @@ from cloudless.client.compose.safeguards.fact_collection import add_risk_facts, 
 from cloudless.client.compose.safeguards.secret_replacements import check_values
 from cloudless.client.compose.service_lifecycle import remove_workloads
 from cloudless.client.compose.writable_folders.kept_files import report_kept_files
-from cloudless.client.operations.polling import wait_exposed
+from cloudless.client.operations.polling import PROXY_WAIT_S, wait_exposed
 from cloudless.client.progress import report, warn
 from cloudless.client.transport.read_cache import bypass_cache, forget_reads, prefetch, reuse_reads
 from cloudless.client.transport.sync_client import Client
@@ -294,8 +295,10 @@ def _finish(
             *(partial(wait_exposed, client, result, timeout_s=0, with_network=True) for result in exposed),
             *options.later_reads,
         )
+        deadline_s = time.monotonic() + min(options.timeout_s, PROXY_WAIT_S)
         for result in exposed:
-            result.exposure.CopyFrom(wait_exposed(client, result, options.timeout_s, with_network=True))
+            remaining_s = max(0.0, deadline_s - time.monotonic())
+            result.exposure.CopyFrom(wait_exposed(client, result, remaining_s, with_network=True))
     warn_about_services({service: result.exposure.faults for service, result in results.items()})
     _report_leftovers(client, prepared)
     warn_about_kills(client, prepared.namespace, applied.release)

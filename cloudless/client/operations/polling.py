@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
@@ -25,7 +26,7 @@ POLL_INTERVAL_S_MIN = 0.02
 _POLL_INTERVAL_S_MAX = 0.2
 _POLL_INTERVAL_FRACTION = 0.1
 """The poll interval as a fraction of the elapsed time, so short waits end promptly and long waits poll rarely."""
-_PROXY_START_S = 30.0
+PROXY_WAIT_S = 30.0
 
 
 def wait_for(
@@ -109,8 +110,8 @@ def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float, *, with
     """Wait until the proxies serve a workload's routes, and return its external addresses. The order of an ACME
     certificate is not awaited.
 
-    On timeout, return the most recent information. Routed ports that are closed cause a warning. `with_network`
-    includes the wait of `wait_for_network`.
+    On timeout, the most recent information is returned, with a fault for hosts that are not served. Routed ports that
+    are closed cause a warning. `with_network` includes the wait of `wait_for_network`.
     """
     from cloudless.client.operations.network.routes import warn_about_closed_ports
     from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
@@ -130,5 +131,10 @@ def wait_exposed(client: Client, applied: ApplyResult, timeout_s: float, *, with
         return not is_loading, response.workload.record.spec, reason
 
     with suppress(WaitTimeout, NotFound):  # the rollout succeeded regardless
-        warn_about_closed_ports(client, wait_for(poll, min(timeout_s, _PROXY_START_S), "listening"))
+        warn_about_closed_ports(client, wait_for(poll, min(timeout_s, PROXY_WAIT_S), "listening"))
+    if loading := sorted(host for host, reason in exposure.unready_hosts.items() if reason == HostReason.LOADING):
+        exposure = copy.deepcopy(exposure)  # A prefetched response is shared with the next call.
+        exposure.faults.append(
+            f"not every proxy serves {', '.join(loading)} yet; run `cloudless ingress list` to check"
+        )
     return exposure

@@ -5,6 +5,7 @@ import { describeUnreadyHosts } from "./unready_hosts.js";
 import { hasPendingStart, pathOf } from "./workloads.js";
 
 const SUCCEEDED_INTERVAL_MS = 4000;
+const PROXY_WAIT_MS = 30_000;
 
 export class RolloutTracker {
   // Without `generation`, the latest rollout is tracked. If `removed` is set, the goal is the workload's deletion.
@@ -56,8 +57,12 @@ export class RolloutTracker {
   }
 
   async _evaluateRoutes(outcome, signal) {
-    const { waits, faults: routeFaults } = await describeUnreadyHosts(this._target, signal);
-    if (!waits.length) return { ...outcome, routeFaults };
+    const hasSucceeded = this._status?.state === "succeeded";
+    this._proxyDeadlineMs ??= Date.now() + PROXY_WAIT_MS;
+    const isOverdue = hasSucceeded || Date.now() > this._proxyDeadlineMs;
+    const { waits, faults: routeFaults, isOrdering } = await describeUnreadyHosts(this._target, isOverdue, signal);
+    if (hasSucceeded || !waits.length) return { ...outcome, routeFaults };
+    if (isOrdering) this._proxyDeadlineMs = undefined; // The proxies have yet to load the new certificate.
     return { state: "pending", reason: "publishing", message: waits.join(" "), routeFaults };
   }
 }

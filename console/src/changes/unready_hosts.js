@@ -16,14 +16,22 @@ const FAULTS = {
 
 /**
  * @param {Target} target
+ * @param {boolean} isOverdue Whether a route that is still loading counts as a fault.
  * @param {AbortSignal} signal
- * @returns {Promise<{waits: string[], faults: string[]}>}
+ * @returns {Promise<{waits: string[], faults: string[], isOrdering: boolean}>}
  */
-export async function describeUnreadyHosts(target, signal) {
+export async function describeUnreadyHosts(target, isOverdue, signal) {
   const { exposure } = await get(pathOf(target), { withExposure: true }, { signal });
   /** @type {Record<string, string>} */
   const reasons = exposure?.unreadyHosts ?? {};
-  return { waits: describeReasons(reasons, WAITS), faults: describeReasons(reasons, FAULTS) };
+  const waits = describeReasons(reasons, isOverdue ? { ordering: WAITS.ordering } : WAITS);
+  const faults = describeReasons(reasons, isOverdue ? { ...FAULTS, loading: describeOverdue } : FAULTS);
+  return { waits, faults, isOrdering: Object.values(reasons).includes("ordering") };
+}
+
+/** @param {string} hosts */
+function describeOverdue(hosts) {
+  return `Not every proxy serves ${hosts} yet.`;
 }
 
 /**

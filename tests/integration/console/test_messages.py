@@ -81,3 +81,30 @@ def test_a_violation_is_shown_at_its_field_until_the_next_attempt(page):
     page.get_by_role("button", name="Save").click()
     page.get_by_text("the volume is busy").wait_for()
     assert page.locator("dialog [role=alert], [aria-invalid]").count() == 1
+
+
+TRACK_ROUTES = """async (steps) => {
+  const { RolloutTracker } = await import("./changes/rollout_tracker.js");
+  const tracker = new RolloutTracker({ namespace: "shop", name: "web" });
+  const [fetchOriginal, nowOriginal] = [window.fetch, Date.now];
+  const workload = { record: { spec: { service: { routes: [{}] } } } };
+  const results = [];
+  try {
+    for (const [seconds, reason] of steps) {
+      const body = { workload, outcome: { state: "succeeded" }, exposure: { unreadyHosts: { "a.test": reason } } };
+      window.fetch = async (url, init) => `${url}`.includes("/web") ? Response.json(body) : fetchOriginal(url, init);
+      Date.now = () => nowOriginal() + seconds * 1000;
+      const { state, routeFaults } = await tracker.read();
+      results.push([state, ...routeFaults]);
+    }
+  } finally {
+    [window.fetch, Date.now] = [fetchOriginal, nowOriginal];
+  }
+  return results;
+}"""
+
+
+def test_the_wait_for_the_proxies_ends_with_a_warning_and_does_not_start_again(page):
+    steps = [[0, "ordering"], [100, "ordering"], [200, "loading"], [300, "loading"], [400, "ordering"]]
+    overdue = ["succeeded", "Not every proxy serves a.test yet."]
+    assert page.evaluate(TRACK_ROUTES, steps) == [["pending"], ["pending"], ["pending"], overdue, ["succeeded"]]

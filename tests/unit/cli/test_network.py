@@ -136,6 +136,14 @@ def test_a_deployment_waits_for_the_proxies_but_not_for_a_public_certificate():
     assert dict(exposure.unready_hosts) == {"app.test": "ordering"}
 
 
+def test_a_route_that_the_proxies_do_not_load_in_time_is_reported():
+    response = workload_pb2.GetWorkloadResponse(exposure={"unready_hosts": {"app.test": "loading"}})
+    client = SimpleNamespace(call=lambda method, request: response)
+    for _ in range(2):
+        (fault,) = wait_exposed(client, workload_pb2.ApplyResult(name="web"), 0).faults
+        assert fault.startswith("not every proxy serves app.test yet")
+
+
 def test_plan_shows_only_the_routes_that_change(coordinator):
     stays, new = {"hosts": ["a.test", "b.test"], "port": "http"}, {"host": "c.test", "path": "/api", "port": "http"}
     field = {"path": "ingress", "before": json.dumps([stays]), "after": json.dumps([new, stays])}

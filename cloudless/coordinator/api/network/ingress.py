@@ -86,7 +86,7 @@ class IngressHandlers:
         now_ms = self._access.clock.wall_ms()
         certificates = {status.host: status for status in list_certificate_statuses(view, now_ms)}
         routes = [routes_by_url[name] for name in page]
-        failing = _list_failing_routes(view, routes, now_ms)
+        failing = list_failing_routes(view, routes, now_ms)
         messages = [to_route_message(view, route, nodes, certificates.get(route.host), failing) for route in routes]
         response = pb.ListRoutesResponse(header=self._access.header(), routes=messages, next_token=token)
         if request.traffic:
@@ -115,7 +115,7 @@ class IngressHandlers:
             *await check_task_ports(view, routes, self._try_port),
             *_check_responses(view, routes, nodes, now_ms),
         ]
-        failing = _list_failing_routes(view, routes, now_ms)
+        failing = list_failing_routes(view, routes, now_ms)
         return pb.ExplainRouteResponse(
             header=self._access.header(),
             host=host,
@@ -147,7 +147,7 @@ def _check_responses(
             yield Check("requests", verdict, problem.message, problem.fix)
 
 
-def _list_failing_routes(view: View, routes: Sequence[HostPath], now_ms: int) -> set[tuple[str, str]]:
+def list_failing_routes(view: View, routes: Sequence[HostPath], now_ms: int) -> set[tuple[str, str]]:
     """Return the host and path of each route whose requests fail, for example because a database is down."""
     namespaces = {route.workload.namespace for route in routes}
     problems = find_route_problems(view, (), now_ms, namespaces.__contains__)

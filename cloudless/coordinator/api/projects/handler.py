@@ -8,7 +8,7 @@ from typing import Any
 
 from cloudless.coordinator.api.backups.volumes.volume_ages import add_backup_times
 from cloudless.coordinator.api.handler_context import HandlerContext
-from cloudless.coordinator.api.network.ingress import to_route_message
+from cloudless.coordinator.api.network.ingress import list_failing_routes, to_route_message
 from cloudless.coordinator.api.releases.responses import hide_foreign_kills
 from cloudless.coordinator.api.standbys.standby_messages import add_standbys
 from cloudless.coordinator.api.state_access import paginate
@@ -100,12 +100,13 @@ def _find_rollout_failure(view: View, record: WorkloadRecord) -> str | None:
 def _add_routes(view: View, projects: Projects, now_ms: int) -> None:
     proxies = [node for node in list_nodes(view, restricted=bool(allowed_namespaces())) if node.proxy]
     certificates = {status.host: status for status in list_certificate_statuses(view, now_ms)}
-    for host_path in list_routes(view):
-        if host_path.workload.namespace in projects:
-            route = to_route_message(view, host_path, proxies, certificates.get(host_path.host))
-            projects[route.namespace].routes.add(
-                url=route.url, workload=route.workload, state=route.state, certificate_state=route.certificate_state
-            )
+    routes = [route for route in list_routes(view) if route.workload.namespace in projects]
+    failing = list_failing_routes(view, routes, now_ms)
+    for host_path in routes:
+        route = to_route_message(view, host_path, proxies, certificates.get(host_path.host), failing)
+        projects[route.namespace].routes.add(
+            url=route.url, workload=route.workload, state=route.state, certificate_state=route.certificate_state
+        )
 
 
 def _add_volumes(view: View, projects: Projects, volumes: Sequence[VolumeStatus], now_ms: int) -> None:

@@ -3,9 +3,11 @@
 from unittest.mock import AsyncMock, Mock
 
 from cloudless.coordinator.api.network.ingress import IngressHandlers
+from cloudless.coordinator.api.projects.handler import ProjectHandler
 from cloudless.core.model.network.service_fault import APPLICATION_ERROR
 from cloudless.core.monitoring.problem_groups.grouping import group_by_cause
 from cloudless.rpc.v1 import network_pb2 as pb
+from cloudless.rpc.v1.project_pb2 import ListProjectsRequest
 from tests.unit.core.monitoring.problems.route_problems_fixtures import HOST, build_site, report
 
 
@@ -13,6 +15,10 @@ async def read_state(shop):
     access = Mock(read_view=AsyncMock(return_value=shop.view), header=lambda: None)
     access.clock.wall_ms = lambda: shop.now_ms
     (route,) = (await IngressHandlers(access, None, None).ListRoutes(pb.ListRoutesRequest(), None)).routes
+    handler = ProjectHandler(Mock(access=access))
+    handler._add_services = lambda view, projects: None
+    (project,) = (await handler.ListProjects(ListProjectsRequest(), None)).projects
+    assert project.routes[0].state == route.state
     return route.state
 
 
