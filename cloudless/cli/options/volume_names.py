@@ -76,7 +76,7 @@ def resolve_with_prompt(text: str, *, yes: bool = False) -> tuple[str, str]:
 def resolve_new_volume(text: str) -> tuple[str, str]:
     """Return the namespace and the name of a volume that does not have to exist."""
     from cloudless.client.operations.artifacts.stored_artifacts import list_artifacts
-    from cloudless.client.operations.volumes.volume_paths import list_known_names
+    from cloudless.client.operations.volumes.volume_paths import find_path_volume, list_known_names
     from cloudless.core.text.folder_names import list_folder_names
 
     if not is_path(text):
@@ -89,7 +89,8 @@ def resolve_new_volume(text: str) -> tuple[str, str]:
         raise click.UsageError(f"{text} is outside the project; write the path as in the Compose file, such as ./db")
     directory_name, file_name = list_folder_names(path)
     project = _load_outline(namespace)
-    is_file = file_name in known or (project is not None and Path(project.directory, Path(path).expanduser()).is_file())
+    is_local_file = project is not None and Path(project.directory, Path(path).expanduser()).is_file()
+    is_file = find_path_volume(known, namespace, path) == file_name or is_local_file
     name = file_name if is_file else directory_name
     _report_selection(text, namespace, name)
     return namespace, name

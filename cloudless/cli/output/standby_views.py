@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
@@ -52,7 +53,7 @@ def describe_guarantees(response: ProtectVolumeResponse, full_name: str) -> Iter
         yield "Price", f"{fence_cost}\n{write_cost}"
     else:
         yield "Failover", "Manual. To let the cluster fail over by itself, add --failover auto."
-        yield "Downtime", f"Until you run `cloudless volume failover {describe_volume_name(full_name)}`."
+        yield "Downtime", f"Until you run `cloudless volume failover {shlex.quote(describe_volume_name(full_name))}`."
         yield "Data loss", f"{usual_loss}\nThe worst case has no limit, because an isolated container keeps writing."
         yield "Price", write_cost
     if task_ids := ", ".join(response.restarted_task_ids):

@@ -96,7 +96,7 @@ _DETAILS = {
 _NOUNS = {"task": "container", "workload": "service"}
 _QUALIFIER = r"(?i:\d+|a|all|another|each|earlier|failing|its|new|no|old|one|other|ready|running|that|the|these|this)"
 _NOUN = re.compile(
-    r"""(?P<literal>`[^`]*`|"[^"]*")|(?<![\w/.-])(?:"""
+    r"""(?P<literal>`[^`]*`|"[^"]*"|(?<!\w)'[^']*')|(?<![\w/.-])(?:"""
     rf"(?P<qualified>{_QUALIFIER} (?:task|workload)(?=s?(?![\w/-]|\.\w)))"
     r"|(?:the container of )?(?P<named>task(?= [a-z0-9-]+-[a-z0-9]+\b)|workload(?= [a-z0-9])))"
 )
@@ -105,11 +105,19 @@ _NOUN = re.compile(
 _PATH = r"[a-z]\w*(?:\.\w+|\[\d*\])*"
 _QUALIFIED = re.compile(rf"(?<![^\s`(])spec\.({_PATH})")
 _QUOTED = re.compile(rf"(?<=`)({_PATH})(?:: ([^`]+))?(?=`)")
+_USER_TEXT = re.compile(r"((?:exited with code \d+|silenced(?: by \S+)? for another \S+): .*)")
+"""The output of a health check and the reason for a silence extend to the end of the line."""
 _SUBJECT = re.compile(r"^spec\.(volumes|ports|rollout|after|replicas|secrets): ")
 
 
 def to_compose_terms(message: str, *, is_extension: bool = False) -> str:
     """`is_extension` means that the message is about `x-cloudless`, where the user writes manifest fields."""
+    parts = _USER_TEXT.split(message)
+    parts[::2] = (_replace_terms(part, is_extension=is_extension) for part in parts[::2])
+    return "".join(parts)
+
+
+def _replace_terms(message: str, *, is_extension: bool) -> str:
     if not is_extension:
         message = _QUOTED.sub(_replace_quoted, message)
     message = _QUALIFIED.sub(_replace_field, message)

@@ -150,6 +150,7 @@ def test_a_path_that_was_a_directory_and_a_file_is_ambiguous(coordinator, run, n
     names["wiki"].append(list_folder_names("db")[1])
     assert "has two volumes" in run("volume delete wiki/./db -y").stderr
     assert not sent(coordinator, rpc.DELETE_VOLUME)
+    assert "has two volumes" in run("volume import wiki/./db -f -").stderr
 
 
 @pytest.mark.parametrize("line", ["backup list wiki/dbb", "backup status wiki/dbb", "backup delete wiki/dbb --all"])

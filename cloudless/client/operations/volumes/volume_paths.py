@@ -42,15 +42,21 @@ def list_path_volumes(known: Collection[str], path: str) -> list[str]:
 def resolve_path(client: Client, namespace: str, path: str, read: ReadOptions | None = None) -> str:
     """Return the name of the path's volume. Raises NotFound, or Conflict if there are two."""
     known = list_known_names(client, namespace, read)
-    matches = list_path_volumes(known, path)
-    if not matches:
+    name = find_path_volume(known, namespace, path)
+    if name is None:
         raise _explain_missing_path(namespace, path, known)
+    return name
+
+
+def find_path_volume(known: Collection[str], namespace: str, path: str) -> str | None:
+    """Raises Conflict if the path has two volumes."""
+    matches = list_path_volumes(known, path)
     if len(matches) > 1:
         raise Conflict(
             f"{path} has been both a directory and a file in project {namespace}, so it has two volumes",
             hint=f"specify `{namespace}/{matches[0]}` or `{namespace}/{matches[1]}`",
         )
-    return matches[0]
+    return matches[0] if matches else None
 
 
 def resolve_project_volume(client: Client, namespace: str, text: str) -> str:

@@ -78,6 +78,12 @@ def test_only_manifest_fields_are_replaced(message, expected):
         ("tasks keeps crashing in the tasks/ folder, the tasks.py file and the task-runner", None),
         ("failed to create task for container: failed to create shim task: OCI runtime create failed", None),
         ('run `cloudless workload logs shop/web`; the check printed "no tasks"', None),
+        ("the value 'no tasks' is invalid", None),
+        (
+            "the task failed: check exited with code 1: no task in spec.env",
+            "the container failed: check exited with code 1: no task in spec.env",
+        ),
+        ("silenced by ann for another 2h00m: the task is known", None),
     ],
 )
 def test_nouns_are_replaced_but_names_commands_and_quotations_are_not(message, expected):
