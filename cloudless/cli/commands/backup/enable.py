@@ -58,8 +58,7 @@ _all_option = click.option(
     "--keep-daily",
     type=_COUNT,
     metavar="N",
-    help="Keep N daily backups. The default schedule also keeps up to two days of hourly backups. "
-    "Default: 7.",
+    help="Keep N daily backups. The default schedule also keeps up to two days of hourly backups. Default: 7.",
 )
 @click.option("--keep-weekly", type=_COUNT, metavar="N", help="Keep N weekly backups. Default: 4.")
 @click.option("--keep-monthly", type=_COUNT, metavar="N", help="Keep N monthly backups. Default: 6.")
