@@ -20,6 +20,7 @@ from cloudless.coordinator.api.workloads import WorkloadHandlers
 from cloudless.coordinator.metrics_collector import count_problems
 from cloudless.coordinator.monitoring.problems.monitor import ProblemMonitor
 from cloudless.core import keys
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import BackupStatus, LeaderRecord, Resources, TaskState, node_condition
 from cloudless.core.monitoring.problems.catalog import KINDS
@@ -131,10 +132,10 @@ def served():
     coordinator.stop()
 
 
-def shown_in(served, result):
+def shown_in(served, result, reword=str):
     """Return the IDs of the problems whose messages appear in a command's output, in the order of the output."""
     output = result.stdout + result.stderr
-    positions = {id: output.find(f"{problem['message']} (for ") for id, problem in served.problems.items()}
+    positions = {id: output.find(f"{reword(problem['message'])} (for ") for id, problem in served.problems.items()}
     return sorted((id for id in positions if positions[id] >= 0), key=positions.get)
 
 
@@ -210,7 +211,7 @@ def test_the_node_views_show_the_problems_of_the_nodes(served):
 )
 def test_explain_and_compose_ps_show_a_workloads_problem_after_its_cause(served, name, expected):
     assert shown_in(served, served.run("workload", "explain", f"shop/{name}")) == expected
-    assert shown_in(served, served.run("compose", "-p", "shop", "ps", name)) == expected
+    assert shown_in(served, served.run("compose", "-p", "shop", "ps", name), to_compose_terms) == expected
     (row,) = json.loads(served.run("compose", "-p", "shop", "ps", name, "-o", "json").stdout)
     assert row["problems"] == [id for id in expected if f"shop/{name}" in served.problems[id]["workloads"]]
 
