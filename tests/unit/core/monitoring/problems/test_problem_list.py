@@ -263,7 +263,9 @@ def record_backup(shop, **fields):
 
 
 @pytest.mark.parametrize(
-    "change", [{"missing_backups": {"h3": "b1"}}, {"members": frozenset({"h1", "h2", "h4"})}], ids=str
+    "change",
+    [{"missing_backups": {"h3": "b1"}}, {"members": frozenset({"h1", "h2", "h4"})}],
+    ids=["file", "coordinator"],
 )
 def test_a_backup_whose_file_or_coordinator_is_gone_is_a_problem(shop, change):
     record_backup(shop)
