@@ -47,7 +47,7 @@ def test_every_list_shows_the_own_projects_and_no_other(shell):
             assert "cannot access namespace fleet" in restricted.cloudless(*line.split(), "-n", FOREIGN).stderr, line
 
     status = trace_command(restricted, "status")
-    assert (status.depth, len(status.calls)) == (1, 4)
+    assert (status.depth, len(status.calls)) == (2, 4)
     assert re.search(r"^agent-1 +ready +\d.+iB.* \d+% of ", status.output, re.MULTILINE)
     refusal = restricted.cloudless("backup", "target", "list").stderr
     assert "cannot make requests that concern the whole cluster" in refusal
