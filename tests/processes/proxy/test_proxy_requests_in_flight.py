@@ -91,5 +91,6 @@ async def test_the_last_task_of_a_held_route_is_drained_without_waiting_for_cadd
     node.finish_slow.set()
     assert (await request).seen["port"] == task
     successor = await node.start_task()
+    await node.tasks.pop(task).cleanup()  # A drained task stops first, so Caddy's cache cannot lead to it.
     await node.apply(web([successor]))
     assert (await held).seen["port"] == successor
