@@ -104,8 +104,10 @@ def plan_user(view: View, name: str, grant: Grant, creator: str, now_ms: int) ->
         console_only=True,
         access_ends_at_ms=grant.ends_at_ms,
     )
-    token_ids = [*_list_created_tokens(view, name, now_ms), *_list_other_offers(view, name, grant, now_ms)]
-    return user, merge_changes(_plan_put(view, user), _plan_revocations(view, name, token_ids, now_ms))
+    created = _list_created_tokens(view, name, now_ms)
+    invitations = _list_conflicting_invitations(view, name, grant, now_ms)
+    revocations = _plan_revocations(view, name, [*created, *invitations], now_ms)
+    return user, merge_changes(_plan_put(view, user), revocations)
 
 
 def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change | None:
@@ -116,7 +118,8 @@ def plan_role_change(view: View, name: str, grant: Grant, now_ms: int) -> Change
     changed = replace(user, role=grant.role, namespaces=grant.namespaces, access_ends_at_ms=grant.ends_at_ms)
     is_demotion = user.role is Role.ADMIN and grant.role is not Role.ADMIN
     created = _list_created_tokens(view, name, now_ms) if is_demotion else []
-    revocations = _plan_revocations(view, name, [*created, *_list_other_offers(view, name, grant, now_ms)], now_ms)
+    invitations = _list_conflicting_invitations(view, name, grant, now_ms)
+    revocations = _plan_revocations(view, name, [*created, *invitations], now_ms)
     change = merge_changes(_plan_put(view, changed), revocations)
     if has_expired(user, now_ms):  # An admin cannot list these sessions, so they must not become valid again.
         sessions = [session for session in list_sessions(view) if session.user == name]
@@ -139,7 +142,7 @@ def _list_created_tokens(view: View, name: str, now_ms: int) -> list[str]:
     return [token.id for token in list_usable_tokens(view, now_ms) if token.created_by == f"{_KIND}/{name}"]
 
 
-def _list_other_offers(view: View, name: str, grant: Grant, now_ms: int) -> list[str]:
+def _list_conflicting_invitations(view: View, name: str, grant: Grant, now_ms: int) -> list[str]:
     """Return the IDs of the invitations with which the user could replace `grant` with other permissions."""
     tokens = (token for token in list_usable_tokens(view, now_ms) if kind_of(token.role) is IdentityKind.PERSON)
     return [token.id for token in tokens if has_exact_name(token, name) and Grant.of(token) != grant]
