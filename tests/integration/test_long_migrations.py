@@ -37,11 +37,11 @@ def deploy(shell, migration, *options, volumes="[]", code=0):
 def test_volume_writes_keep_a_release_alive_but_logs_and_heartbeats_do_not(shell, cluster):
     volumes = "['data:/data']"
     deploy(shell, "true", volumes=volumes)
-    convert = "test -f /data/app.db || for i in $$(seq 99); do head -c 8192 /dev/zero >> /data/app.db; sleep .25; done"
+    convert = "test -f /data/app.db || for i in $$(seq 25); do head -c 8192 /dev/zero >> /data/app.db; sleep 1; done"
     assert "the work continues" in deploy(shell, convert, "--wait-timeout", "12", volumes=volumes, code=3)
     cluster.until(lambda: "is still running" in shell.cloudless("status").stdout, "the problem")
     deploy(shell, convert, volumes=volumes)
-    assert shell.compose("exec", "web", "stat", "-c", "%s", "/data/app.db").stdout == f"{99 * 8192}\n"
+    assert shell.compose("exec", "web", "stat", "-c", "%s", "/data/app.db").stdout == f"{25 * 8192}\n"
 
     hang = "while sleep 1; do seq 2000 >> /data/app.log; date > /data/last-seen; done"
     assert "was rolled back" in deploy(shell, hang, volumes=volumes, code=10)

@@ -32,12 +32,14 @@ from cloudless.core.model import ExecutorKind, Probe, ProbeKind, Route
 from cloudless.core.tasks.probes import (
     ProbeAnswer,
     ProbeCounts,
+    choose_startup_period_s,
     count,
     evaluate_probe,
     first_try_s,
     is_port_check,
     measure_grant_s,
     merge_image_healthcheck,
+    next_startup_try_s,
     next_try_s,
     probes_of,
 )
@@ -85,12 +87,14 @@ class ProbeTarget:
 class CheckLog:
     """The checks of a task that is starting, whose queries and writes are not the work of a migration.
 
-    `ended` has the start, the end and whether it timed out for the latest checks. `granted_until_s` is the end of the
-    time that the settings of the probes allow for the start.
+    `running` has the starts of the checks in progress, and `ended` has the start, the end and whether it timed out for
+    the latest checks. `due_s` has the time of each probe's next check. `granted_until_s` is the end of the time that
+    the settings of the probes allow for the start.
     """
 
-    running: int = 0
+    running: list[float] = field(default_factory=list)
     ended: list[tuple[float, float, bool]] = field(default_factory=list)
+    due_s: dict[ProbePurpose, float] = field(default_factory=dict)
     granted_until_s: float = 0.0
 
     def grant(self, task: LocalTask, probe: Probe, duration_s: float) -> None:
@@ -210,6 +214,7 @@ class Prober:
         loops.log.grant(task, probe, 0.0)
         while True:
             waiting_since_s, suspensions = self._clock.monotonic_s(), loops.suspensions
+            loops.log.due_s[purpose] = due_s
             await self._wait_for_check(task, due_s, ports if retry_quickly else None)
             started_s = self._clock.monotonic_s()
             due_s = min(due_s, started_s)
@@ -236,8 +241,13 @@ class Prober:
                 budget.record_success(has_passed=bool(passed))
             now_s = self._clock.monotonic_s()
             retry_quickly = not budget.has_passed and result.answer is ProbeAnswer.FAILURE
-            starting_s = now_s - task.attempt_started_s if retry_quickly else None
-            due_s = next_try_s(probe, due_s, now_s, starting_s, now_s - ports.opened_s)
+            if retry_quickly:
+                period_s = choose_startup_period_s(probe, now_s - task.attempt_started_s, now_s - ports.opened_s)
+                due_s = next_startup_try_s(period_s, now_s)
+            elif purpose is ProbePurpose.LIVENESS and not loops.is_ready:  # Jitter must not stop the task sooner.
+                due_s = max(due_s + probe.period_s, next_startup_try_s(probe.period_s, now_s))
+            else:
+                due_s = next_try_s(probe, due_s, now_s)
 
     async def _wait_for_check(self, task: LocalTask, due_s: float, ports: PortWatch | None) -> None:
         if ports is not None and (target := self._find(task)) is not None:
@@ -268,9 +278,9 @@ class Prober:
 
     async def _check_and_log(self, task: LocalTask, probe: Probe, loops: _Loops) -> CheckResult:
         log, started_s = loops.log, self._clock.monotonic_s()
-        log.running += 1
+        log.running.append(started_s)
         result = await self._check_unless_suspended(task, probe, loops)
-        log.running -= 1
+        log.running.remove(started_s)
         ended_s = self._clock.monotonic_s()
         log.grant(task, probe, min(ended_s - started_s, probe.timeout_s))
         check = started_s, ended_s, ended_s - started_s >= probe.timeout_s

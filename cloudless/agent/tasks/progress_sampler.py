@@ -64,12 +64,21 @@ class ProgressSampler:
             offset_s = self._clock.monotonic_s() - time.monotonic()
             sample = await asyncio.to_thread(self._take_sample, self._list_shared_volume_ids(), offset_s)
             log = self._probes.get_check_log(task.id)
-            progress = tracker.update(sample, [Check(*check) for check in log.ended], log.granted_until_s)
+            checks = [Check(*check) for check in log.ended]
+            checks += [Check(started_s, sample.at_s, has_timed_out=True) for started_s in log.running]
+            progress = tracker.update(sample, checks, log.granted_until_s)
             yield progress
-            await self._clock.sleep(IDLE_SAMPLE_PERIOD_S if progress is TaskProgress.NONE else SAMPLE_PERIOD_S)
+            await self._await_next_sample(IDLE_SAMPLE_PERIOD_S if progress is TaskProgress.NONE else SAMPLE_PERIOD_S)
+
+    async def _await_next_sample(self, period_s: float) -> None:
+        """A sample has only the time of the latest activity, so one is taken before each check can hide it."""
+        now_s = self._clock.monotonic_s()
+        due_times_s = self._probes.get_check_log(self._task.id).due_s.values()
+        waits_s = [due_s - now_s - CHECK_MARGIN_S for due_s in due_times_s if due_s - now_s > 2 * CHECK_MARGIN_S]
+        await self._clock.sleep(min([period_s, *waits_s]))
 
     async def _await_end_of_check(self) -> None:
-        """A sample has only the time of the latest activity, so a check would hide the work that preceded it."""
+        """The activity of a check can be attributed to it only after it has ended."""
         for _ in range(CHECK_WAITS_MAX):
             if self._probes.get_check_log(self._task.id).is_idle(self._clock.monotonic_s() - 2 * CHECK_MARGIN_S):
                 return

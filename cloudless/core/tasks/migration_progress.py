@@ -98,7 +98,7 @@ class Connection(NamedTuple):
 
 
 class Check(NamedTuple):
-    """A health check that has ended."""
+    """A health check. One that is still running is treated as having timed out."""
 
     started_s: float
     ended_s: float

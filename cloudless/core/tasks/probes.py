@@ -35,6 +35,7 @@ PORT_WATCH_PERIOD_MAX_S = 0.1
 PORT_WATCH_MAX_S = 120.0
 """How long after its start a task's ports are watched. A task that never becomes ready then costs only its probes."""
 OPEN_PORT_PERIOD_MIN_S = 0.2
+STARTUP_JITTER = 0.25
 
 
 class ProbeAnswer(Enum):
@@ -134,20 +135,30 @@ def first_try_s(task: LocalTask, probe: Probe, now_s: float) -> float:
     return now_s + probe.period_s * crc32(task.id.encode()) / 2**32
 
 
-def next_try_s(
-    probe: Probe, due_s: float, now_s: float, starting_s: float | None = None, listening_s: float = math.inf
-) -> float:
-    """Return the time of the next probe run. This is one period after `due_s`, but never in the past.
+def next_try_s(probe: Probe, due_s: float, now_s: float) -> float:
+    """Return the time of the next probe run. This is one period after `due_s`, but never in the past."""
+    return max(due_s + probe.period_s, now_s)
 
-    Missed runs are skipped. `starting_s` is the time since a program that is not ready yet started. Such a program is
-    probed more often, so that a long period does not delay its readiness much. `listening_s` is the time since it last
-    opened a port. Most programs are ready shortly after that, so the period starts short and then doubles.
+
+def choose_startup_period_s(probe: Probe, starting_s: float, listening_s: float = math.inf) -> float:
+    """Return the period for a program that started `starting_s` ago, and is not ready yet.
+
+    Such a program is probed more often, so that a long period does not delay its readiness much. `listening_s` is the
+    time since it last opened a port. Most programs are ready shortly after that, so the period starts short and then
+    doubles.
     """
-    period_s = probe.period_s
-    if starting_s is not None:
-        startup_period_s = max(STARTUP_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION)
-        period_s = min(period_s, startup_period_s, max(OPEN_PORT_PERIOD_MIN_S, listening_s))
-    return max(due_s + period_s, now_s)
+    startup_period_s = max(STARTUP_PERIOD_MIN_S, starting_s * STARTUP_PERIOD_FRACTION)
+    return min(probe.period_s, startup_period_s, max(OPEN_PORT_PERIOD_MIN_S, listening_s))
+
+
+def next_startup_try_s(period_s: float, now_s: float) -> float:
+    """Return the time of the next probe run of a starting task, whose previous run has just ended.
+
+    The work of a migration is recognized only between checks. The period therefore starts now, so that slow checks
+    leave a pause, and it has jitter, so that periodic work does not coincide with every check.
+    """
+    fraction = crc32(str(now_s).encode()) / 2**32
+    return now_s + period_s * (1 + STARTUP_JITTER * (2 * fraction - 1))
 
 
 def choose_port_watch_period_s(starting_s: float) -> float:

@@ -22,9 +22,11 @@ from cloudless.core.model import (
 from cloudless.core.tasks.probes import (
     ProbeAnswer,
     ProbeCounts,
+    choose_startup_period_s,
     count,
     evaluate_probe,
     first_try_s,
+    next_startup_try_s,
     next_try_s,
     probes_of,
 )
@@ -129,14 +131,19 @@ def test_the_first_try_comes_after_the_delay_and_the_next_a_period_later() -> No
     ("period_s", "starting_s", "pause_s"), [(10.0, 0.2, 1.0), (10.0, 30.0, 3.0), (10.0, 300.0, 10.0), (0.5, 30.0, 0.5)]
 )
 def test_a_program_that_starts_is_asked_again_soon(period_s: float, starting_s: float, pause_s: float) -> None:
-    assert next_try_s(build_probe(period_s=period_s), 1000.0, 1000.0, starting_s) == 1000.0 + pause_s
+    assert choose_startup_period_s(build_probe(period_s=period_s), starting_s) == pause_s
 
 
 @pytest.mark.parametrize(("listening_s", "pause_s"), [(0.0, 0.2), (0.8, 0.8), (20.0, 2.5)])
 def test_a_program_that_has_just_opened_a_port_is_probed_sooner(listening_s: float, pause_s: float) -> None:
     probe = build_probe(period_s=10.0)
-    assert next_try_s(probe, 1000.0, 1000.0, 25.0, listening_s) == 1000.0 + pause_s
-    assert next_try_s(probe, 1000.0, 1000.0, None, listening_s) == 1010.0
+    assert choose_startup_period_s(probe, 25.0, listening_s) == pause_s
+
+
+def test_the_pause_after_a_check_of_a_starting_program_varies_around_the_period() -> None:
+    pauses_s = [next_startup_try_s(2.0, now_s) - now_s for now_s in range(1000, 1100)]
+    assert 1.5 <= min(pauses_s) < 1.6
+    assert 2.4 < max(pauses_s) <= 2.5
 
 
 def test_the_delay_counts_from_the_start_of_the_attempt_not_from_the_adoption() -> None:
