@@ -98,8 +98,8 @@ def invite(
     click.echo(f"Invited {name} as {role} for {', '.join(namespaces) or 'all namespaces'}.", err=True)
     if access_s is None and created.access_ends_at_ms:
         access_s = max(1, (created.access_ends_at_ms - now_ms()) // 1000)
-    if access_s:
-        click.echo(f"The access that this invitation grants ends in {format_duration(access_s)}.", err=True)
+    end = f"ends in {format_duration(access_s)}" if access_s else "has no end"
+    click.echo(f"The access that this invitation grants {end}.", err=True)
     click.echo(
         f"Next: send {name} the token privately. It is valid for {format_duration(min(ttl, access_s or ttl))}.",
         err=True,

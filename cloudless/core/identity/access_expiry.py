@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from cloudless.core import feature_gates
 from cloudless.core.identity.authorization import RESTRICTABLE_ROLES, has_expired
-from cloudless.core.identity.credential_lifecycle import list_usable_tokens
 from cloudless.core.identity.sessions import find_user
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.state.cluster_view import View, require_level
@@ -31,13 +30,20 @@ def compute_access_end_ms(view: View, name: str, role: Role, access_s: int | Non
 
 
 def _find_current_end_ms(view: View, name: str, now_ms: int) -> int:
-    """Return the end for an existing user, or else the end in the newest open invitation."""
+    """Return the end for an existing user, or else the end in the newest unused invitation, even if it has lapsed."""
     if (user := find_user(view, name)) is not None:
         require_unexpired(user, now_ms)
         return user.access_ends_at_ms
-    invitations = [token for token in list_usable_tokens(view, now_ms) if name in token.names]
+    tokens = (entry.record for _, entry in sorted(view.tokens.items()))
+    invitations = [token for token in tokens if name in token.names and token.uses_left and not token.revoked_at_ms]
     newest = max(invitations, key=lambda token: token.created_at_ms, default=None)
-    return newest.access_ends_at_ms if newest else 0
+    ends_at_ms = newest.access_ends_at_ms if newest else 0
+    if 0 < ends_at_ms <= now_ms:
+        raise Denied(
+            f"the access in the previous invitation of {name} has expired",
+            hint="specify a new duration with `--expires`, or `--expires never`",
+        )
+    return ends_at_ms
 
 
 def require_unexpired(user: IdentityRecord, now_ms: int) -> None:

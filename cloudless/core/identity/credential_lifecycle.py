@@ -200,11 +200,11 @@ def plan_orphaned_token_revocation(view: View, now_ms: int) -> tuple[Change, ...
 
 
 def plan_token_reap(view: View, now_ms: int) -> tuple[Change, ...]:
-    """Plan the deletion of tokens that expired or were revoked more than a day ago."""
+    """Plan the deletion of tokens that have been obsolete for more than a day."""
     stale = [
         token
         for token_id, token in sorted(view.tokens.items())
-        if now_ms - (token.record.revoked_at_ms or token.record.expires_at_ms) > TOKEN_RETENTION_MS
+        if now_ms - _find_obsolete_at_ms(token.record) > TOKEN_RETENTION_MS
     ]
     return tuple(
         Change(
@@ -214,6 +214,12 @@ def plan_token_reap(view: View, now_ms: int) -> tuple[Change, ...]:
         )
         for token in stale
     )
+
+
+def _find_obsolete_at_ms(token: TokenRecord) -> int:
+    """A lapsed invitation is needed until its access ends, because a new invitation keeps that end."""
+    access_ends_at_ms = token.access_ends_at_ms if token.uses_left else 0
+    return token.revoked_at_ms or max(token.expires_at_ms, access_ends_at_ms)
 
 
 def plan_identity_reap(view: View, now_ms: int) -> tuple[Change, ...]:

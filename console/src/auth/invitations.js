@@ -51,7 +51,8 @@ export function inviteWithToken(onDone) {
     title, verb: "Create token", fields: [NAME_FIELD, ...buildRoleFields(), lifetime],
     text: "This creates a one-time token for the CLI. To invite a user with a link instead, publish the console first.",
     /** @param {Record<string, string>} values */
-    async run({ name, ttlS, ...values }) {
+    async run(values) {
+      const { name, ttlS } = values;
       const created = await write({ ...await toGrant(values), names: [name], ttlS, description: "invitation" });
       showToken(`Invitation for ${name}`, created, buildJoinCommand("viewer", [name], addresses));
       onDone();

@@ -1,5 +1,6 @@
 // The dialogs with which an admin adds users, changes their roles and removes them.
 
+import { get } from "../api.js";
 import { moment } from "../format.js";
 import { rejection } from "../operations/requests.js";
 import { confirmClonedData, SHARE_DATA_FIELD } from "./cloned_data.js";
@@ -52,12 +53,23 @@ export function buildRoleFields({ role = "ROLE_VIEWER", namespaces = [], accessE
   ];
 }
 
+/**
+ * A new user gets the end of such an invitation, unless the request has a duration.
+ * @param {string} [name] The name of a new user.
+ */
+async function hasExpiringInvitation(name) {
+  if (!name) return false;
+  /** @type {{tokens: {names: string[], accessEndsAtMs?: string}[]}} */
+  const { tokens } = await get("/v1/tokens", { all: true });
+  return tokens.some(({ names, accessEndsAtMs }) => names.includes(name) && Number(accessEndsAtMs) > 0);
+}
+
 export async function toGrant(values, { accessEndsAtMs, namespaces: granted = [] } = {}) {
-  const { role, namespaces: text, expiry, shareData, allowUnknown } = values;
+  const { name, role, namespaces: text, expiry, shareData, allowUnknown } = values;
   if (role === "ROLE_ADMIN" && expiry !== "0") throw rejection("An admin's access cannot expire. Select Never.");
   // Coordinators of the previous release reject the field, so it is sent only to change the end.
   const isUnchanged = expiry === (Number(accessEndsAtMs) ? "keep" : "0");
-  const accessS = isUnchanged ? undefined : expiry;
+  const accessS = isUnchanged && !await hasExpiringInvitation(name) ? undefined : expiry;
   if (text.trim() === "*") return { role, namespaces: [], accessS };
   const namespaces = text.split(/[\s,]+/).filter(Boolean);
   if (!namespaces.length && role !== "ROLE_ADMIN") {

@@ -144,6 +144,19 @@ def test_an_invited_user_keeps_typed_text_after_a_revocation_and_signs_out(publi
     assert admin.complaints == bob.complaints == []
 
 
+def test_the_choice_of_never_replaces_the_end_in_an_open_invitation(published):
+    published.run("user invite dana --all-namespaces --expires 30d")
+    admin = published.open("settings/users")
+    press(admin, "Invite a user")
+    admin.get_by_label("User name").fill("dana")
+    admin.get_by_label("Projects", exact=True).fill("*")
+    admin.get_by_label("Access expires").select_option(label="Never")
+    press(admin, "Create link")
+    admin.get_by_label("One-time link").wait_for()
+    (user,) = (user for user in published.read_json("user list") if user["name"] == "dana")
+    assert (user["state"], user["accessEndsAtMs"]) == ("active", 0)
+
+
 def test_changing_a_role_removes_a_namespace_restriction_only_on_request(published):
     assert "no project named shpo is deployed" in published.run("console link tester --role viewer --bind shpo")
     page = published.sign_in("developer --role operator --bind shop")

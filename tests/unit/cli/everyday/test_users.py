@@ -200,6 +200,24 @@ async def test_a_repeated_invitation_keeps_the_end_of_the_access(team, advance):
     await team.run("whoami", "dev", code=DENIED)
 
 
+async def test_the_renewal_of_a_lapsed_invitation_keeps_the_end_of_the_access(team, advance):
+    await team.run("user invite dev --bind shop --expires 30d")
+    advance(5)
+    await team.run("user invite dev --bind shop")
+    assert re.search(r"dev +viewer +shop +invited +24d23h", await team.run("user list"))
+
+
+async def test_an_invitation_whose_access_has_ended_is_renewed_only_with_a_duration(team, advance):
+    await team.run("user invite dev --bind shop --expires 1d")
+    assert "ends in 1d" in team.stderr
+    advance(1)
+    await team.run("user invite dev --bind shop", code=DENIED)
+    assert "--expires never" in team.stderr
+    for options in ("--bind shop --expires never", ""):
+        await team.run(f"user invite dev {options}")
+        assert "has no end" in team.stderr
+
+
 async def test_an_invitation_does_not_outlast_its_access(team, advance):
     token = await team.run("user invite dev --bind shop --expires 1d --ttl 7d")
     advance(1)

@@ -127,6 +127,13 @@ def test_a_token_that_is_still_good_is_kept() -> None:
     assert plan_token_reap(cluster.machine, NOW_MS + 5 * TOKEN_RETENTION_MS) == ()
 
 
+def test_a_lapsed_invitation_is_kept_until_its_access_has_ended() -> None:
+    cluster, ends_at_ms = TestCluster(), NOW_MS + 30 * TOKEN_RETENTION_MS
+    put_token(cluster, build_token(expires_at_ms=NOW_MS, access_ends_at_ms=ends_at_ms))
+    assert plan_token_reap(cluster.machine, ends_at_ms + TOKEN_RETENTION_MS) == ()
+    assert len(plan_token_reap(cluster.machine, ends_at_ms + TOKEN_RETENTION_MS + 1)) == 1
+
+
 def test_identities_revoked_long_ago_are_forgotten_and_no_others() -> None:
     cluster = TestCluster()
     put_identity(cluster, "old", revoked_at_ms=NOW_MS)
