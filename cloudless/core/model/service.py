@@ -239,7 +239,7 @@ class NodeNetwork(Evolving):
     - `plain` means that the node has no packet filter rules at all.
     - `console_host` is the host name at which the proxy serves the console with a certificate.
     - `maintenance_digest` identifies the maintenance pages that the proxy serves, and is empty if there are none.
-    - `loaded_digests` identifies the routes and certificates that the proxy serves, or is None if they are unknown.
+    - `loaded_digests` identifies the routes and certificates that the proxy has loaded or rejected, if known.
     """
 
     kernel_fault: str = ""

@@ -7994,7 +7994,7 @@ class NodeNetwork(_message.Message):
     maintenance_digest: _builtins.str
     """Identifies the maintenance pages that the node's proxy serves. Empty if there are none."""
     loaded_digests: _builtins.str
-    """Internal. Identifies the routes and certificates that the node's proxy has loaded. Absent if they are unknown."""
+    """Internal. Identifies the routes and certificates that the node's proxy has loaded or rejected. Absent if unknown."""
     @_builtins.property
     def port_faults(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The error for each published port, with keys such as "5432/tcp"."""

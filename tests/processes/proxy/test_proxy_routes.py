@@ -13,6 +13,7 @@ import pytest_asyncio
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from cloudless.core.model import RouteProtocol, RouteTls
+from cloudless.core.network.proxy.route_digests import digest_certificate, digest_route
 from tests.processes.proxy.rig import HOST, Node, certificate, route, service
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
@@ -205,6 +206,11 @@ async def test_what_cannot_be_served_gets_a_plain_page(node, url, status):
 async def test_configuration_that_caddy_rejects_is_reported(node):
     assert "the certificate for bad.test" in node.told.proxy_fault
     assert "the route of workload shop/web for app.test" in node.told.proxy_fault
+
+
+async def test_a_deployment_need_not_wait_for_configuration_that_caddy_rejects(node):
+    expected = {digest_route(item.owner, item.route) for item in node.proxy.list_routes()}
+    assert {*expected, digest_certificate("bad.test")} <= set(node.told.loaded_digests.split())
 
 
 @pytest.mark.parametrize(

@@ -370,11 +370,11 @@ class Proxy:
 
     def _digest_loaded_plan(self) -> str | None:
         """The status is updated every second, so the digests are computed only after a reload."""
-        loaded = self._supervisor.loaded if any(self._supervisor.ports) else ()
-        if loaded is self._reported_plan:
+        applied = self._supervisor.applied if any(self._supervisor.ports) else ()
+        if applied == self._reported_plan:
             return self._loaded_digests
-        self._reported_plan = loaded
-        return digest_plan(loaded) if loaded else None
+        self._reported_plan = applied
+        return digest_plan(applied) if applied else None
 
 
 async def _wait(event: asyncio.Event, timeout_s: float | None) -> None:

@@ -76,6 +76,11 @@ class Supervisor:
         return (self._caddy.metadata.http_port, self._caddy.metadata.https_port) if self._caddy else (0, 0)
 
     @property
+    def applied(self) -> tuple[Item, ...]:
+        """The latest plan that is in effect. Unlike `loaded`, it includes the items that Caddy has rejected."""
+        return self._served[0] if self._served else ()
+
+    @property
     def console_host(self) -> str:
         return find_console_host(self.loaded) if self._caddy else ""
 

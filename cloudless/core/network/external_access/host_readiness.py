@@ -31,8 +31,8 @@ def map_unready_hosts(
 
 
 def _list_reports(nodes: Sequence[NetworkNode]) -> list[set[str]]:
-    """A proxy with a fault may never load a route, and the fault is reported separately."""
-    networks = (node.network for node in nodes if node.listens and not node.network.proxy_fault)
+    """A report includes the items that the proxy has rejected, which are reported separately as its fault."""
+    networks = (node.network for node in nodes if node.listens)
     return [set(network.loaded_digests.split()) for network in networks if network.loaded_digests is not None]
 
 

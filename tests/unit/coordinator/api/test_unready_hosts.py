@@ -63,7 +63,7 @@ async def test_a_changed_route_is_loading_until_the_last_proxy_reports_it(routes
     [
         (WORKING, {}),
         (replace(WORKING, loaded_digests=""), {"a.test": "loading"}),
-        (replace(WORKING, loaded_digests="", proxy_fault="the route was rejected"), {}),
+        (replace(WORKING, loaded_digests="", proxy_fault="another route was rejected"), {"a.test": "loading"}),
         (NodeNetwork(), {"a.test": "loading"}),
         (NodeNetwork(proxy_fault="no Caddy"), {"a.test": "no-proxy"}),
     ],
