@@ -2083,7 +2083,7 @@ class Volume(_message.Message):
     def driver_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def protect(self) -> Global___VolumeProtection:
-        """The protection that the manifest declares. Never set in the spec of a task."""
+        """The standby that the manifest declares. Never set in the spec of a task."""
 
     def __init__(
         self,
@@ -2555,7 +2555,7 @@ Global___VolumeStandby: _TypeAlias = VolumeStandby  # noqa: Y015
 
 @_typing.final
 class WriterStop(_message.Message):
-    """The moment at which the leader found that no task can write to a protected volume."""
+    """The moment at which the leader found that no task can write to a volume with a standby."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3601,7 +3601,7 @@ class VolumeMove(_message.Message):
     fault: _builtins.str
     """The reason why the move was aborted, leaving the volume on its original node. Empty while the move is active."""
     incremental: _builtins.bool
-    """Set for a protected volume, which is copied as snapshots while its tasks keep running."""
+    """Set for a volume with a standby, which is copied as snapshots while its tasks keep running."""
     final_snapshot_id: _builtins.str
     """The last snapshot of an incremental move. The tasks stop when this field is set."""
     for_drain: _builtins.bool

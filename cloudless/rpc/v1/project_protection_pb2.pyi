@@ -122,7 +122,7 @@ class ProtectProjectResponse(_message.Message):
     SUPPORTS_WAL_FIELD_NUMBER: _builtins.int
     SUPPORTS_STEPS_FIELD_NUMBER: _builtins.int
     obstacle: _builtins.str
-    """Why no volume gets a standby. If this is empty, later volumes inherit the protection."""
+    """Why no volume gets a standby. If this is empty, later volumes get a standby too."""
     target: _builtins.str
     """The target of the namespace's backups. Empty if the cluster has no target."""
     recovery_key_saved: _builtins.bool

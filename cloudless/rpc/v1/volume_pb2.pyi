@@ -97,11 +97,11 @@ class PersistentVolume(_message.Message):
 
     @_builtins.property
     def protection(self) -> _objects_pb2.VolumeProtection:
-        """The settings of a protected volume."""
+        """The settings of a volume with a standby."""
 
     @_builtins.property
     def standby(self) -> Global___StandbyStatus:
-        """Absent if the volume is not protected or has no data."""
+        """Absent if the volume has no standby settings or no data."""
 
     @_builtins.property
     def switch(self) -> _objects_pb2.VolumeSwitch:
@@ -205,7 +205,7 @@ Global___PersistentVolume: _TypeAlias = PersistentVolume  # noqa: Y015
 
 @_typing.final
 class StandbyStatus(_message.Message):
-    """The status of a protected volume's copy on another node."""
+    """The status of a volume's standby, which is its copy on another node."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
