@@ -106,6 +106,8 @@ def test_development_databases_are_not_sent_and_restart_nothing(shell):
     assert shell.tasks() == tasks
 
     shell.write("data/settings", "two\n")
-    assert "keeps its own" not in shell.compose("up", "-d").stderr
+    output = shell.compose("up", "-d").stderr
+    assert "keeps its own" not in output
+    assert f"push {shell.folder}/data" in output
     state = shell.compose("exec", "app", "sh", "-c", "cat /data/settings /db/*; ls /data; tail -c 4 /app.db")
     assert state.stdout.split() == ["two", "rows", "18", "app.db", "settings", "rows"]

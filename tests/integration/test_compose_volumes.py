@@ -29,7 +29,10 @@ def test_notes_that_a_service_has_changed_are_kept_and_named(shell):
         r"keeps its own version of these files instead of the version in the pushed folder \S+: f\b", output
     )
     assert shell.compose("exec", "app", "cat", "/data/f").stdout == "theirs\n"
-    assert "Your edits were not applied" in shell.compose("up", "-d").stderr
+    repeated = shell.compose("up", "-d").stderr
+    assert "volume ./data keeps its own" in repeated
+    assert "Your edits were not applied" in repeated
+    assert "✓ push" not in repeated
     shell.paste(re.search(r"cloudless compose .* tee .*", output)[0])
     assert shell.compose("exec", "app", "cat", "/data/f").stdout == "mine\n"
     shell.compose("restart", "app")

@@ -19,9 +19,11 @@ from cloudless.client.compose.writable_folders.unreadable_files import (
     list_kept_paths,
     list_unreadable_paths,
 )
+from cloudless.client.operations.artifacts.artifact_index import Tree
 from cloudless.client.operations.artifacts.artifact_push import (
     BlobNotExported,
     PushedArtifact,
+    find_unchanged_folder,
     list_pushed,
     push_folder_tree,
     report_push_warnings,
@@ -134,19 +136,24 @@ def push_folders(
             others = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
             warn(
                 f"you do not have permission to read {Path(folder.path, kept[0])}{others}; unreadable files are not "
-                f"pushed, and stay unchanged in volume {folder.name}"
+                "pushed, and stay unchanged in the volume"
             )
         if (tree := read_version(client, namespace, folder, inventory)) is not None:
-            with report_step(f"push {folder.path}"):
-                try:
-                    pushed = push_folder_tree(client, namespace, folder.name, tree, pending=pending)
-                except BlobNotExported as error:
-                    raise build_unavailable_error(folder) from error
+            unchanged = find_unchanged_folder(client, namespace, folder.name, tree) if pending else None
+            pushed = unchanged or _push_folder(client, namespace, folder, tree, pending=pending)
             report_push_warnings(pushed)
             uploads.append(pushed)
     if uploads:
         forget_reads()  # Reading a large folder takes a while.
     return uploads
+
+
+def _push_folder(client: Client, namespace: str, folder: Folder, tree: Tree, *, pending: bool) -> PushedArtifact:
+    with report_step(f"push {folder.path}"):
+        try:
+            return push_folder_tree(client, namespace, folder.name, tree, pending=pending)
+        except BlobNotExported as error:
+            raise build_unavailable_error(folder) from error
 
 
 def has_unreadable_files(folder: Folder) -> bool:

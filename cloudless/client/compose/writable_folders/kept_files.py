@@ -16,6 +16,7 @@ from cloudless.client.compose.writable_folders.local_databases import is_sqlite_
 from cloudless.client.progress import warn
 from cloudless.client.transport.sync_client import Client
 from cloudless.core.compose.convert.inputs_and_outputs import Conversion, Folder
+from cloudless.core.text.folder_names import find_folder_path
 from cloudless.errors import RolloutFailed, StoreTimeout, Unavailable
 from cloudless.rpc.v1.workload_pb2 import Task
 
@@ -52,6 +53,7 @@ def describe_kept_files(prepared: PreparedProject, message: str) -> str:
     """Add the local paths and the remedy to a task's folder warning."""
     commands = _list_overwrites(prepared, message)
     for name, folder in prepared.conversion.prerequisites.folders.items():
+        message = message.replace(f"volume {name} ", f"volume {find_folder_path(name) or folder.path} ")
         message = message.replace(f"pushed folder {name}:", f"pushed folder {folder.path}:")
     if not commands:
         return message

@@ -78,18 +78,18 @@ def push_folder(client: Client, namespace: str, name: str, path: Path | None) ->
 
 
 def push_folder_tree(client: Client, namespace: str, name: str, tree: Tree, *, pending: bool = False) -> PushedArtifact:
-    """A `pending` push is skipped if its content is the newest version, and that version has all of its copies."""
     name = parse_artifact_name(ArtifactKind.FOLDER, namespace, name)
-    if pending and (existing := _find_replicated_folder(client, namespace, name, tree)) is not None:
-        return replace(to_pushed(existing), left_out=tree.left_out)
     begin = pb.PushArtifactRequest.Begin(namespace=namespace, kind=ARTIFACT_KIND_FOLDER, name=name, pending=pending)
     return replace(push_tree(client, begin, tree), left_out=tree.left_out)
 
 
-def _find_replicated_folder(client: Client, namespace: str, name: str, tree: Tree) -> pb.Artifact | None:
+def find_unchanged_folder(client: Client, namespace: str, name: str, tree: Tree) -> PushedArtifact | None:
+    """Return the folder's newest version if it has the content of `tree` and all of its copies."""
+    name = parse_artifact_name(ArtifactKind.FOLDER, namespace, name)
     wanted = (ARTIFACT_KIND_FOLDER, name, digest_of(encode_index(tree.index)))
     listed = client.call(LIST_ARTIFACTS, pb.ListArtifactsRequest(namespace=namespace)).artifacts
-    return next((item for item in listed if item.replicated and (item.kind, item.name, item.digest) == wanted), None)
+    matches = (item for item in listed if item.replicated and (item.kind, item.name, item.digest) == wanted)
+    return next((replace(to_pushed(item), left_out=tree.left_out) for item in matches), None)
 
 
 def report_push_warnings(pushed: PushedArtifact) -> None:

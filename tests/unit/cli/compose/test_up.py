@@ -155,9 +155,12 @@ def test_a_cluster_without_docker_is_refused_before_the_build(coordinator):
 
 
 @pytest.mark.parametrize(("state", "code"), [("RUNNING", 0), ("COMPLETED", 0), ("FAILED", 10)])
-def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, monkeypatch, state, code):
+@pytest.mark.parametrize(("path", "shown"), [("data", "./data"), ("a+b", "{folder}/a+b")])
+def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, monkeypatch, state, code, path, shown):
+    volume = to_hashed_name(f"dir-{path}")
+
     def task(name):
-        warning = f"volume v keeps its own, not pushed folder {to_hashed_name('dir-data')}: {name}"
+        warning = f"volume {volume} keeps its own, not pushed folder {volume}: {name}"
         said = {"message": f"exit code 0; {warning}", "folder_warning": warning}
         return workload_pb2.Task(state=state, desired={"id": name}, observed=said)
 
@@ -170,11 +173,11 @@ def test_kept_files_are_listed_once_in_every_task_state(coordinator, folder, mon
     coordinator.answer(rpc_catalog.LIST_TASKS, lambda _: workload_pb2.ListTasksResponse(tasks=tasks))
     monkeypatch.setattr(up, "upload_folders", lambda *_, **__: [])
     monkeypatch.setattr(up, "wait_for_services", start)
-    write({"web": {"image": "x", "volumes": ["./data:/data"]}})
+    write({"web": {"image": "x", "volumes": [f"./{path}:/data"]}})
     done = run(coordinator, "compose", "up", "-d")
     assert done.exit_code == code
     assert [one for one in done.stderr.splitlines() if "keeps" in one] == [
-        f"warning: volume v keeps its own, not pushed folder {folder}/data: new"
+        f"warning: volume {shown.format(folder=folder)} keeps its own, not pushed folder {folder}/{path}: new"
     ]
 
 
