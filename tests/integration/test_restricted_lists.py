@@ -48,7 +48,7 @@ def test_every_list_shows_the_own_projects_and_no_other(shell):
 
     status = trace_command(restricted, "status")
     assert (status.depth, len(status.calls)) == (2, 4)
-    assert re.search(r"^agent-1 +ready +\d.+iB.* \d+% of ", status.output, re.MULTILINE)
+    assert re.search(r"^agent-1 +ready +\d.+ [GM]B.* \d+% of ", status.output, re.MULTILINE)
     refusal = restricted.cloudless("backup", "target", "list").stderr
     assert "cannot make requests that concern the whole cluster" in refusal
     assert "ListBackupTargets" not in refusal

@@ -19,7 +19,7 @@ from cloudless.cli.output.object_views import COORDINATORS, get_total_memory_mb
 from cloudless.cli.output.problem_views import format_problems, format_unmatched_silences
 from cloudless.cli.output.project_views import build_project_listing
 from cloudless.cli.output.wrapping import wrap_line
-from cloudless.core import unit_formatting
+from cloudless.core.text.quantities import format_size
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.usage_pb2 import NodeUsage
 
@@ -111,8 +111,8 @@ def _format_share(used_bytes: int, total_bytes: int) -> str:
     if used_bytes < 0 or total_bytes <= 0:
         return "-"
     if used_bytes > total_bytes:  # The node is configured to offer less than its host has.
-        return f"{unit_formatting.size(used_bytes)} used"
-    return f"{used_bytes / total_bytes:.0%} of {unit_formatting.size(total_bytes)}"
+        return f"{format_size(used_bytes)} used"
+    return f"{used_bytes / total_bytes:.0%} of {format_size(total_bytes)}"
 
 
 def _show_coordinators(options: Options, status: GetStatusResponse) -> None:

@@ -67,8 +67,8 @@ def test_three_projects_fit_in_80_columns(coordinator):
         "fleet    healthy  1        none                -",
         "shop     healthy  3        30 min ago (local)  https://shop.example.com",
         "",
-        "SERVER  STATE  MEMORY          DISK",
-        "h1      ready  50% of 2.0 GiB  25% of 40.0 GiB",
+        "SERVER  STATE  MEMORY         DISK",
+        "h1      ready  50% of 2.1 GB  25% of 42.9 GB",
         "",
         "Coordinators: 1 of 1 connected, and h1 is the leader",
     ]
@@ -206,4 +206,4 @@ def test_memory_beyond_a_configured_capacity_is_not_shown_as_a_share(coordinator
     serve(coordinator)
     usage = {"node_id": "h1", "usage": {"memory_bytes": 3 * GIB}}
     coordinator.answer(rpc.READ_NODE_USAGE, rpc.READ_NODE_USAGE.response(nodes=[usage]))
-    assert find_row(run(coordinator.address, "status"), "h1") == "ready 3.0 GiB used -"
+    assert find_row(run(coordinator.address, "status"), "h1") == "ready 3.2 GB used -"

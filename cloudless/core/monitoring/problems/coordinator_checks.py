@@ -11,6 +11,7 @@ from cloudless.core.identity.certificate_renewal import Validity, overdue_at_ms
 from cloudless.core.model.node_condition import ADDRESS_CHANGED
 from cloudless.core.monitoring.cluster_problem import ERROR, WARNING, ClusterProblem
 from cloudless.core.monitoring.problems.catalog import build_problem, join_names
+from cloudless.core.text.quantities import format_size
 from cloudless.core.unit_formatting import duration, size
 
 NEAR_QUOTA = 0.7
@@ -75,10 +76,11 @@ def classify_free_space(free_bytes: int, total_bytes: int) -> str:
 def _check_disk(measured: Measurements) -> Iterator[ClusterProblem]:
     name = measured.coordinator_id
     if shortage := classify_free_space(measured.free_bytes, measured.total_bytes):
+        free, total = format_size(measured.free_bytes), format_size(measured.total_bytes)
         yield build_problem(
             "coordinator-disk-low",
             name,
-            f"the disk of coordinator {name} has only {size(measured.free_bytes)} of {size(measured.total_bytes)} free",
+            f"the disk of coordinator {name} has only {free} of {total} free",
             "Free up space on the disk that contains the coordinator's data directory. etcd stops on a full disk.",
             severity=ERROR if shortage == "disk-full" else WARNING,
             reason=shortage,

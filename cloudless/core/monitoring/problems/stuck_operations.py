@@ -9,7 +9,7 @@ from cloudless.core.monitoring.problem_actions import build_action
 from cloudless.core.monitoring.problems.catalog import build_problem, join_names
 from cloudless.core.state.cluster_view import View
 from cloudless.core.text.qualified_names import qualified
-from cloudless.core.unit_formatting import size
+from cloudless.core.text.quantities import format_size
 from cloudless.core.volumes.moves import PROGRESS_STEP, find_active_moves, get_move
 from cloudless.core.volumes.volume_lookup import is_handing_over
 
@@ -34,7 +34,7 @@ def find_stuck_drains(view: View, now_ms: int, may_see: Callable[[str], bool]) -
             "drain-stuck",
             node_id,
             f"the drain of node {node_id} has not finished: the node still runs {join_names(workloads)}",
-            f"Run {explain} to see why the task cannot move. To cancel the drain, run "
+            f"Run {explain} to see why {workloads[0]} cannot move. To cancel the drain, run "
             f"`cloudless node uncordon {node_id}`.",
             since_ms=since_ms,
             actions=[explain],
@@ -74,7 +74,7 @@ def find_stuck_moves(view: View, now_ms: int, may_see: Callable[[str], bool]) ->
             "volume-move-stuck",
             names[0],
             f"the move of volume {join_names(names)} from {record.node_id} to {moves[0].node_id} is stuck or very "
-            f"slow: {size(copied_bytes)} of {size(size_bytes)} copied",
+            f"slow: {format_size(copied_bytes)} of {format_size(size_bytes)} copied",
             f"Run {show}, and check the disks and the network of both nodes. To keep the volume on {record.node_id}, "
             f"run `cloudless {f'node uncordon {record.node_id}' if moves[0].for_drain else cancel}`.",
             since_ms=due_ms,

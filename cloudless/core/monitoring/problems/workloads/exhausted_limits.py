@@ -30,4 +30,4 @@ def describe_cpu_limit(name: str, limit_millicores: int) -> str:
 
 
 def describe_memory_limit(name: str, limit_mb: int) -> str:
-    return f"{name} is near its memory limit of {limit_mb} MiB"
+    return f"{name} is near its memory limit of {limit_mb} MB"

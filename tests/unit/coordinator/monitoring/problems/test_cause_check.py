@@ -62,7 +62,7 @@ async def test_a_problem_names_the_error_of_a_dependency_without_quoting_the_log
     ("usage", "note"),
     [
         ({"cpu_millicores": 490}, "; shop/web has reached its CPU limit of 0.5"),
-        ({"memory_bytes": 63 << 20}, "; shop/web is near its memory limit of 64 MiB"),
+        ({"memory_bytes": 63 << 20}, "; shop/web is near its memory limit of 64 MB"),
         ({"cpu_millicores": 200, "memory_bytes": -1}, ""),
     ],
 )
