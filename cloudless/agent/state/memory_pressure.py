@@ -43,7 +43,7 @@ The kernel also counts the stalls of a task that has reached its own memory limi
 """
 _FIX = (
     "Stop or restart the process that uses the memory (`cloudless task top` and `top` show it), and set memory limits "
-    "for your workloads"
+    "for your services"
 )
 
 

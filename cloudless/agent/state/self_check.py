@@ -99,8 +99,8 @@ class SelfCheck:
         self._stale_since_ms = self._stale_since_ms or self.clock.wall_ms() - int(lag_s * 1000)
         yield NodeCondition(
             kind=SERVICE_MAP_STALE,
-            message="changes of services and routes are not applied, so connections may go to stopped tasks",
-            fix="Run `journalctl -u cloudless-agent` on the node to see the cause, and restart the agent. Its tasks "
+            message="changes of services and routes are not applied, so connections may go to stopped containers",
+            fix="Run `journalctl -u cloudless-agent` on the node to see the cause, and restart the agent. Its services "
             "keep running.",
             since_ms=self._stale_since_ms,
             warning=True,

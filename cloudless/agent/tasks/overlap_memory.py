@@ -76,7 +76,7 @@ class OverlapMemory:
         if old is None or self._admit(task, old):
             return Reason()
         self._awaited_ids[task.id] = old.id
-        message = f"waiting for task {old.id} to stop because the node does not have enough memory for both tasks"
+        message = f"waiting for task {old.id} to stop because the node does not have enough memory for both"
         return Reason(message, ReasonCode.WAITING_FOR_MEMORY.with_subject(old.id))
 
     def measure_spare_bytes(self, excluded: _Slot | None = None) -> int | None:

@@ -431,6 +431,7 @@ def _update_each(
     """
     from cloudless.cli.output.formats import show_done
     from cloudless.cli.output.object_views import qualified
+    from cloudless.core.text.folder_names import describe_volume_name
 
     changed = {}
     for node_id in node_ids:
@@ -438,18 +439,15 @@ def _update_each(
             response = update(client, node_id)
             show_done(current(), "node", node_id, f"{status} (phase {response.node.phase})")
             for bound in response.bound_tasks:
-                reason = f"the task's volume {bound.volume} is stored on this node"
+                reason = f"its volume {describe_volume_name(bound.volume)} is stored on this node"
                 if has_deadline:
                     message = (
-                        f"task {bound.task_id} will be stopped when the drain deadline expires and will not "
+                        f"{bound.task_id} will be stopped when the drain deadline expires and will not "
                         f"be rescheduled, because {reason}"
                     )
                 else:
-                    message = f"task {bound.task_id} cannot be moved: {reason}"
-                hint = (
-                    f"run `cloudless volume move {qualified(bound.namespace, bound.volume)} --to NODE` to "
-                    "move the volume and the task"
-                )
+                    message = f"{bound.task_id} cannot be moved: {reason}"
+                hint = f"run `cloudless volume move {qualified(bound.namespace, bound.volume)} --to NODE` to move both"
                 click.echo(f"node/{node_id}: {message}; {hint}", err=True)
             changed[node_id] = response
     return changed

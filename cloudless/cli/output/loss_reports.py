@@ -66,12 +66,12 @@ def show_drain(options: Options, node_id: str, drain: pb.PredictDrainResponse) -
         show_plain(options, {key: value for key, value in to_plain(drain).items() if key != "header"})
         return
     is_blocked = any(task.outcome == "stays" for task in drain.tasks)
-    show_done(options, "node", node_id, "would keep tasks that cannot move" if is_blocked else "would be drained")
+    show_done(options, "node", node_id, "would keep services that cannot move" if is_blocked else "would be drained")
     if options.output == "name":
         return
     if drain.tasks:
         click.echo()
-        show_table(options, ("TASK", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in drain.tasks])
+        show_table(options, ("NAME", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in drain.tasks])
     if drain.volumes:
         click.echo()
         rows = [
@@ -80,7 +80,7 @@ def show_drain(options: Options, node_id: str, drain: pb.PredictDrainResponse) -
         ]
         show_table(options, ("VOLUME", "OUTCOME", "TO", "NOTE"), rows)
     for warning in (
-        *(f"{name} would have no running task" for name in drain.unavailable_workloads),
+        *(f"{name} would have no running replica" for name in drain.unavailable_workloads),
         *(f"{name} would be unavailable while it moves" for name in drain.interrupted_workloads),
         *drain.data_warnings,
     ):

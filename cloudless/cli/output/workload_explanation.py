@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.cli.output.problem_views import format_problem
+from cloudless.core.text.compose_nouns import to_compose_nouns
 
 if TYPE_CHECKING:
     from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadResponse, SlotDiagnosis
@@ -34,7 +35,7 @@ def format_explanation(response: ExplainWorkloadResponse, name: str, *, wide: bo
 def _repeats(line: str, message: str) -> bool:
     """Return whether a line of the form `TASKS: REASON` has the same reason as a problem's message."""
     reason = line.partition(": ")[2]
-    return bool(reason) and message.endswith(reason)
+    return bool(reason) and to_compose_nouns(message).endswith(to_compose_nouns(reason))
 
 
 def _format_unplaced(unplaced: Sequence[SlotDiagnosis], verdict: str) -> Iterator[str]:

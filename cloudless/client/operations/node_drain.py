@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from cloudless.client.operations.feature_level import has_feature_level
@@ -20,12 +20,14 @@ from cloudless.client.progress import report, warn
 from cloudless.client.transport.rpc_catalog import EXPLAIN_WORKLOAD, LIST_TASKS
 from cloudless.client.transport.sync_client import Client
 from cloudless.core import feature_gates
+from cloudless.core.compose_labels import PROJECT_LABEL
+from cloudless.core.text.compose_nouns import to_compose_nouns
 from cloudless.core.text.qualified_names import qualified
 from cloudless.errors import CloudlessError, UserError, WaitTimeout
 from cloudless.rpc.v1.node_pb2 import Node
 from cloudless.rpc.v1.objects_pb2 import DESIRED_RUNNING, WORKLOAD_MODE_PER_NODE
 from cloudless.rpc.v1.volume_pb2 import PersistentVolume
-from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, ListTasksRequest, Task
+from cloudless.rpc.v1.workload_pb2 import ExplainWorkloadRequest, ListTasksRequest, Task, Workload
 
 SHOWN_MAX = 3
 EXPLAIN_PERIOD_S = 2.0
@@ -47,9 +49,7 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
             continue  # a task with a persistent volume stays on the node
         workload = qualified(desired.namespace, desired.workload)
         if paths := ", ".join(task.observed.ephemeral_paths):
-            yield (
-                f"task {desired.id} of {workload} will lose the data in {paths}, which its image declares as a VOLUME"
-            )
+            yield (f"{desired.id} of {workload} will lose the data in {paths}, which its image declares as a VOLUME")
         volume_id = desired.volume_ids.get(IMAGE_VOLUME)
         volumes = get_node(client, node_id).info.volumes if volume_id else ()
         for volume in (volume for volume in volumes if volume.id == volume_id):
@@ -62,7 +62,7 @@ def _find_abandoned_data(client: Client, node_id: str) -> Iterator[str]:
             else:
                 continue
             yield (
-                f"task {desired.id} of workload {workload} {outcome}. To keep using the current data, first run "
+                f"{desired.id} of {workload} {outcome}. To keep using the current data, first run "
                 f"`cloudless volume move {qualified(volume.namespace, volume.name)} --to NODE`"
             )
 
@@ -133,7 +133,7 @@ def wait_drained(client: Client, node_id: str, timeout_s: float) -> None:
         raise WaitTimeout(
             "; ".join([timeout.message, *reasons]),
             hint=f"the drain continues in the background; run `cloudless node drain {node_id} --deadline "
-            "DURATION` to stop any tasks that remain after that time",
+            "DURATION` to stop whatever remains after that time",
         ) from None
 
 
@@ -151,10 +151,11 @@ def _stop_if_blocked(client: Client, node_id: str, causes: WaitCauses) -> None:
             return
     if responses and all(map(causes.needs_user, responses)):
         error = build_blocked_error(responses[:SHOWN_MAX])
+        reasons = _adapt_nouns(error.message, [response.workload for response in responses])
         raise WaitTimeout(
-            f"the remaining tasks cannot leave node {node_id}:\n{error.message}",
-            hint="the drain continues once another node fits and has the tasks' volumes (`cloudless volume move`); to "
-            f"stop the tasks instead, run `cloudless node drain {node_id} --deadline DURATION`; to cancel the drain, "
+            f"the remaining services cannot leave node {node_id}:\n{reasons}",
+            hint="the drain continues once another node fits and has their volumes (`cloudless volume move`); to "
+            f"stop them instead, run `cloudless node drain {node_id} --deadline DURATION`; to cancel the drain, "
             f"run `cloudless node uncordon {node_id}`",
         ).with_reason(error.reason_code)
 
@@ -193,7 +194,7 @@ def _describe_tasks(client: Client, node_id: str, live: int) -> str:
         tasks = []
     shown = [f"{task.desired.id} ({task.state})" for task in tasks[:SHOWN_MAX]]
     more = f" and {len(tasks) - SHOWN_MAX} more" if len(tasks) > SHOWN_MAX else ""
-    return ", ".join(shown) + more if shown else f"{live} task(s)"
+    return ", ".join(shown) + more if shown else f"{live} container(s)"
 
 
 def _fetch_blocking_reasons(client: Client, node_id: str) -> list[str]:
@@ -204,7 +205,13 @@ def _fetch_blocking_reasons(client: Client, node_id: str) -> list[str]:
         for namespace, name in list(refs)[:SHOWN_MAX]:
             explanation = client.call(EXPLAIN_WORKLOAD, ExplainWorkloadRequest(namespace=namespace, name=name))
             waiting = [line for line in explanation.waiting if line not in explanation.verdict]
-            reasons.append(f"{qualified(namespace, name)}: {'; '.join([explanation.verdict, *waiting])}")
+            reason = _adapt_nouns("; ".join([explanation.verdict, *waiting]), [explanation.workload])
+            reasons.append(f"{qualified(namespace, name)}: {reason}")
     except CloudlessError:
         return reasons
     return reasons
+
+
+def _adapt_nouns(message: str, workloads: Iterable[Workload]) -> str:
+    is_compose = all(PROJECT_LABEL in workload.record.labels for workload in workloads)
+    return to_compose_nouns(message) if is_compose else message

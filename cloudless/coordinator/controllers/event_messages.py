@@ -30,8 +30,9 @@ from cloudless.core.model.network.encryption import NetworkEncryption
 from cloudless.core.model.node_condition import SHUTTING_DOWN
 from cloudless.core.monitoring.problems.memory_problems import describe_cleared
 from cloudless.core.reason_codes import ReasonCode
-from cloudless.core.state import Task, Transition
-from cloudless.core.state.releases import find_rolled_back
+from cloudless.core.state import Task, Transition, View
+from cloudless.core.state.releases import find_project, find_rolled_back, has_compose_service
+from cloudless.core.text.compose_nouns import to_compose_nouns
 from cloudless.core.volumes.restore_state import describe_source, find_restore, is_undoing, is_undone
 from cloudless.core.volumes.volume_lookup import find_move
 
@@ -65,6 +66,22 @@ def _merge_group(group: list[EventMessage], tasks: Mapping[str, Task]) -> EventM
     desired = tasks[subject.removeprefix(_TASK_PREFIX)].desired
     summary = f"the same event occurred for {len(group)} tasks, starting with task {desired.id}: {message}"
     return kind, f"workload/{desired.namespace}/{desired.workload}", summary, severity
+
+
+def adapt_nouns(view: View, subject: str, message: str) -> str:
+    """Use Compose's nouns for a project's events, which quote agents and planners that do not know the kind of file."""
+    return to_compose_nouns(message) if _belongs_to_project(view, subject) else message
+
+
+def _belongs_to_project(view: View, subject: str) -> bool:
+    match subject.split("/"):
+        case "task", task_id if task := view.tasks.get(task_id):
+            return has_compose_service(view, task.desired.namespace, task.desired.workload)
+        case "workload", namespace, name:
+            return has_compose_service(view, namespace, name)
+        case "namespace" | "volume", namespace, *_:
+            return find_project(view, namespace) is not None
+    return False
 
 
 def describe_transition(transition: Transition) -> Iterator[EventMessage]:

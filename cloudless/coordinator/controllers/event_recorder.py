@@ -15,7 +15,12 @@ from loguru import logger
 
 from cloudless.coordinator.controllers import crash_events
 from cloudless.coordinator.controllers.controller import wait_for_event
-from cloudless.coordinator.controllers.event_messages import EventMessage, aggregate_events, describe_transition
+from cloudless.coordinator.controllers.event_messages import (
+    EventMessage,
+    adapt_nouns,
+    aggregate_events,
+    describe_transition,
+)
 from cloudless.coordinator.state.cluster_state_replica import Replica
 from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.coordinator.state.group_commit import Committer
@@ -106,7 +111,7 @@ class EventRecorder:
             at_ms=at_ms,
             kind=kind,
             subject=subject,
-            message=message,
+            message=adapt_nouns(self._replica.machine, subject, message),
             severity=severity,
             source=self._own_id,
             term=term,

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from functools import partial
 
 from cloudless.core.manifest.declarations import SECTIONS
+from cloudless.core.text.compose_nouns import rewrite_own_text, to_compose_nouns
 
 _FIELD_PATHS = [field.path.split(".") for fields in SECTIONS.values() for field in fields]
 _KEYS = {
@@ -93,35 +95,24 @@ _DETAILS = {
 }
 """The exact keys of fields whose values are shown."""
 
-_NOUNS = {"task": "container", "workload": "service"}
-_QUALIFIER = r"(?i:\d+|a|all|another|each|earlier|failing|its|new|no|old|one|other|ready|running|that|the|these|this)"
-_NOUN = re.compile(
-    r"""(?P<literal>`[^`]*`|"[^"]*"|(?<!\w)'[^']*')|(?<![\w/.-])(?:"""
-    rf"(?P<qualified>{_QUALIFIER} (?:task|workload)(?=s?(?![\w/-]|\.\w)))"
-    r"|(?:the container of )?(?P<named>task(?= [a-z0-9-]+-[a-z0-9]+\b)|workload(?= [a-z0-9])))"
-)
-"""A service can be named `tasks`, and Docker has tasks too, so a noun needs a qualifier before or a name after it."""
+DISPLAY_KEYS = _KEYS | _CHANGES | _DETAILS
+"""The keys of `name_field`, from which the console's table is generated."""
 
 _PATH = r"[a-z]\w*(?:\.\w+|\[\d*\])*"
 _QUALIFIED = re.compile(rf"(?<![^\s`(])spec\.({_PATH})")
 _QUOTED = re.compile(rf"(?<=`)({_PATH})(?:: ([^`]+))?(?=`)")
-_USER_TEXT = re.compile(r"((?:exited with code \d+|silenced(?: by \S+)? for another \S+): .*)")
-"""The output of a health check and the reason for a silence extend to the end of the line."""
 _SUBJECT = re.compile(r"^spec\.(volumes|ports|rollout|after|replicas|secrets): ")
 
 
 def to_compose_terms(message: str, *, is_extension: bool = False) -> str:
     """`is_extension` means that the message is about `x-cloudless`, where the user writes manifest fields."""
-    parts = _USER_TEXT.split(message)
-    parts[::2] = (_replace_terms(part, is_extension=is_extension) for part in parts[::2])
-    return "".join(parts)
+    return to_compose_nouns(rewrite_own_text(message, partial(_replace_fields, is_extension=is_extension)))
 
 
-def _replace_terms(message: str, *, is_extension: bool) -> str:
+def _replace_fields(message: str, *, is_extension: bool) -> str:
     if not is_extension:
         message = _QUOTED.sub(_replace_quoted, message)
-    message = _QUALIFIED.sub(_replace_field, message)
-    return _NOUN.sub(_replace_noun, message)
+    return _QUALIFIED.sub(_replace_field, message)
 
 
 def merge_warnings(warnings: Mapping[str, Iterable[str]]) -> list[str]:
@@ -146,18 +137,10 @@ def has_compose_key(path: str) -> bool:
 
 def name_field(path: str) -> str:
     """Return the Compose key of a field or of one of its entries, such as `environment.MODE` for `env.MODE`."""
-    keys = _KEYS | _CHANGES | _DETAILS
     field = path.partition(" (")[0].replace("[]", "")
-    prefixes = (prefix for prefix in keys if f"{field}.".startswith(f"{prefix}."))
+    prefixes = (prefix for prefix in DISPLAY_KEYS if f"{field}.".startswith(f"{prefix}."))
     prefix = max(prefixes, key=len, default="")
-    return keys.get(prefix, "") + field.removeprefix(prefix)
-
-
-def _replace_noun(match: re.Match[str]) -> str:
-    if match["literal"]:
-        return match[0]
-    qualifier, space, noun = (match["qualified"] or match["named"]).rpartition(" ")
-    return qualifier + space + _NOUNS[noun]
+    return DISPLAY_KEYS.get(prefix, "") + field.removeprefix(prefix)
 
 
 def _find_key(parts: list[str], keys: Mapping[str, str]) -> str:

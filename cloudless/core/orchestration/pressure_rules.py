@@ -41,7 +41,7 @@ def describe_full_disk(node: Node) -> str:
     for condition in node.conditions:
         if condition.kind in (DISK_PRESSURE, INODE_PRESSURE):
             return describe_condition(node.id, condition)
-    return f"node {node.id} cannot start tasks ({node.info.unable[START]})" if START in node.info.unable else ""
+    return f"node {node.id} cannot start containers ({node.info.unable[START]})" if START in node.info.unable else ""
 
 
 def describe_full_disk_of(view: View, occupant: Occupant) -> Wait:

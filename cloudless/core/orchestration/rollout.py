@@ -82,7 +82,7 @@ _Phase = RolloutPhase
 _HELD_PHASES = {_Phase.PAUSED: WaitReason.PAUSED, _Phase.AWAITING_PROMOTION: WaitReason.AWAITING_PROMOTION}
 UNDONE_BY_USER = "undone by a user"
 """The stored cause of a manual rollback. It is compared later, so it must not be reworded."""
-_REPLACING = "tasks are being replaced"
+_REPLACING = "replicas are being replaced"
 _AWAITING_DEPENDENCIES = "waits for other workloads"
 _AWAITING_PRE_DEPLOY = "waits for the pre-deploy steps"
 _AWAITING_BASELINE = "checking whether the old version serves its home page"
@@ -560,7 +560,7 @@ def _explain_no_rollback(view: View, record: WorkloadRecord, status: RolloutReco
     if not record.spec.rollout.auto_rollback:
         return "automatic rollback is off (`rollout.autoRollback`)"
     if stable == status.generation:
-        return "a rollback would have no effect, because the workload already uses its last stable task template"
+        return "a rollback would have no effect, because the workload already uses its last stable version"
     return (
         f"generation {stable} is no longer in the history"
         if stable

@@ -292,7 +292,7 @@ def _describe_state(view: View, summary: WorkloadSummary, now_ms: int) -> tuple[
 def _describe_due_evictions(inventory: TaskInventory) -> list[str]:
     """Return one line for each node condition that requires tasks to be replaced now."""
     reasons = {occupant.condition.reason for slot in inventory.slots.values() for occupant in slot.occupants}
-    return [f"{reason}; the affected tasks are due to be replaced" for reason in sorted(reasons - {""})]
+    return [f"{reason}; the affected replicas are due to be replaced" for reason in sorted(reasons - {""})]
 
 
 def _rollout_term(view: View, namespace: str, name: str) -> int:

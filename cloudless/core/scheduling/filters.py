@@ -55,7 +55,7 @@ _OFFLINE = Obstacle("offline", "is offline", "are offline")
 _ENROLLING = Obstacle("enrolling", "has not been reached yet", "have not been reached yet")
 _DRAINING = Obstacle("draining", "is being drained", "are being drained")
 _CORDONED = Obstacle("cordoned", "is cordoned", "are cordoned")
-_NOT_STARTING = Obstacle("not-starting", "cannot start tasks now", "cannot start tasks now")
+_NOT_STARTING = Obstacle("not-starting", "cannot start containers now", "cannot start containers now")
 _DOCKER_FAULTS = RUNTIME_FAILURES | {DOCKER_FIREWALL_MISSING}
 NODE_REPORTED_CODES = frozenset({"ability", "not-starting"})
 """The obstacle codes for which each node reports its own reason, usually with a fix."""

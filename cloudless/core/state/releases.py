@@ -16,6 +16,11 @@ def is_compose_service(record: WorkloadRecord) -> bool:
     return record.labels.get(PROJECT_LABEL) == record.namespace and ONE_OFF_ANNOTATION not in record.annotations
 
 
+def has_compose_service(view: View, namespace: str, name: str) -> bool:
+    workload = view.workloads.get((namespace, name))
+    return workload is not None and is_compose_service(workload.record)
+
+
 def find_project(view: View, namespace: str) -> ComposeProjectRecord | None:
     project = find_record(view, ComposeProjectRecord, namespace)
     return project if project is not None and project.releases else None

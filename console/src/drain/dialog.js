@@ -36,7 +36,7 @@ function confirmDrain(node, previews, predict) {
   const showPreview = () => redraw(preview, describePreview(previews[hasDeadline()]));
   const deadline = field({
     label: "Deadline", type: "select", options: DEADLINES, on: { change: showPreview },
-    hint: "At the deadline, all remaining tasks stop, even if they have no replacement.",
+    hint: "At the deadline, all remaining containers stop, even if they have no replacement.",
   });
   async function check({ drainDeadlineS }) {
     const variant = drainDeadlineS > 0;
@@ -54,7 +54,7 @@ function confirmDrain(node, previews, predict) {
   }
   showPreview();
   const content = stack(node.spec?.draining && currentDrainNotice(node), deadline.element, preview);
-  const text = "The node gets no new tasks until you uncordon it. The preview assumes that replacement tasks start.";
+  const text = "The node gets no new containers until you uncordon it. The preview assumes that replacements start.";
   ask({ title: `Drain ${node.id}`, text, content, verb: "Drain", danger: true, wide: true, run });
   deadline.input.focus();
 }
@@ -73,7 +73,7 @@ function currentDrainNotice({ id, spec }) {
 }
 
 const listRisks = (preview) => [
-  ...preview.unavailableWorkloads.map((name) => `workload ${name} will have no running task`),
+  ...preview.unavailableWorkloads.map((name) => `${name} will have no running replica`),
   ...preview.dataWarnings,
 ];
 
@@ -83,18 +83,18 @@ function describePreview(preview) {
     { title: "Outcome", cell: outcomeBadge },
     { title: "Reason", cell: ({ reason }) => sentence(reason) },
   ];
-  const taskColumn = { title: "Task", cell: ({ namespace, taskId }) => `${namespace}/${taskId}` };
+  const taskColumn = { title: "Container", cell: ({ namespace, taskId }) => `${namespace}/${taskId}` };
   const volumeColumn = { title: "Volume", cell: ({ namespace, name }) => `${namespace}/${name}` };
   return [
     warnings(listRisks(preview), "bad"),
     interruptedWorkloads.length > 0
-      && notice("odd", `These workloads will be down while they move: ${interruptedWorkloads.join(", ")}.`),
+      && notice("odd", `These services will be down while they move: ${interruptedWorkloads.join(", ")}.`),
     tasks.some((task) => task.outcome === "stays")
-      && notice("odd", "The drain will not finish, because some tasks cannot move. These tasks stay on the node."),
+      && notice("odd", "The drain will not finish, because some containers cannot move. They stay on the node."),
     volumes.some((volume) => volume.outcome === "moves")
       && notice("odd", "Snapshots do not move with a volume, so you can no longer revert to them. Backups are kept."),
     new Table({
-      name: "Tasks", columns: [taskColumn, ...outcomeColumns], rows: tasks, empty: "No task is affected.",
+      name: "Containers", columns: [taskColumn, ...outcomeColumns], rows: tasks, empty: "No container is affected.",
     }).element,
     volumes.length > 0 && new Table({
       name: "Volumes", columns: [volumeColumn, ...outcomeColumns], rows: volumes,

@@ -16,7 +16,7 @@ export function followDrain(nodeId) {
   followProgress(`Drain ${nodeId}`, async (signal) => {
     const node = await readNode(nodeId, signal);
     if (!node.spec?.draining) return failed("the drain was canceled");
-    if (node.phase === "OFFLINE") return pending(warnings(["the node is offline, so its tasks may still be running"]));
+    if (node.phase === "OFFLINE") return pending(warnings(["the node is offline, so its containers may still be running"]));
     const { volumes } = await get("/v1/volumes", {}, { signal });
     const remaining = volumes.filter((volume) => volume.nodeId === nodeId && volume.state !== "COPY" && !volume.drive);
     const notes = remaining.map(describeVolume);
@@ -25,7 +25,7 @@ export function followDrain(nodeId) {
       protection && pooledIds.includes(id) && !(move?.fault && Number(node.spec.drainUntilMs));
     if (node.phase === "DRAINED" && !remaining.some(isLeaving)) return succeeded(`node ${nodeId} is drained`, notes);
     const taskCount = Number(node.tasksLive);
-    const step = taskCount ? `the node still has ${count(taskCount, "task")}` : "copying data to other nodes";
+    const step = taskCount ? `the node still has ${count(taskCount, "container")}` : "copying data to other nodes";
     const moving = remaining.filter((volume) => volume.move && !volume.move.fault);
     return pending(progressNotice(step), await explainTasks(nodeId, moving, signal), notes);
   });

@@ -107,7 +107,7 @@ def test_deleting_a_workload_or_draining_a_node_reports_its_volumes(coordinator)
     bound = node_pb2.BoundTask(task_id="db-a", namespace="default", volume="db.data.0")
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse(bound_tasks=[bound]))
     told = run(coordinator, "node", "drain", "agent-1", "--no-wait").stderr
-    assert "task db-a cannot be moved: the task's volume db.data.0" in told
+    assert "db-a cannot be moved: its volume db.data.0" in told
     assert "cloudless volume move db.data.0 --to NODE" in told
 
 
@@ -147,7 +147,7 @@ def test_who_empties_or_removes_a_node_is_told_which_tasks_wait_for_its_disk(coo
     coordinator.answer(rpc_catalog.LIST_VOLUME_BACKUPS, ListVolumeBackupsResponse())
     coordinator.answer(rpc_catalog.REMOVE_NODE, node_pb2.RemoveNodeResponse())
     drained = run(coordinator, "node", "drain", "agent-1", "--deadline", "10s", "--wait")
-    assert "task db-a will be stopped when the drain deadline expires and will not be rescheduled" in drained.stderr
+    assert "db-a will be stopped when the drain deadline expires and will not be rescheduled" in drained.stderr
     assert (
         "the container that uses volume db.data.0 cannot run, because the volume is still on the drained node. "
         "To start it, run `cloudless node uncordon agent-1`"
@@ -255,7 +255,7 @@ def test_a_drain_first_names_the_tasks_that_restart_without_their_data(
     coordinator.answer(rpc_catalog.UPDATE_NODE, node_pb2.UpdateNodeResponse())
     monkeypatch.setattr("cloudless.cli.options.confirmation.is_interactive", lambda: terminal)
     result = run(coordinator, "node", "drain", "agent-1", *options)
-    assert "task cache of cache will lose the data in /data" in result.stderr
+    assert ": cache of cache will lose the data in /data" in result.stderr
     assert "`cloudless volume move files.image-volumes.0 --to NODE`" in result.stderr
     assert (result.exit_code, "task db" in result.stderr) == (code, False)
     assert any(isinstance(request, node_pb2.UpdateNodeRequest) for request in coordinator.requests) == (code == 0)
@@ -284,7 +284,13 @@ def test_a_dry_run_of_a_drain_only_requests_a_prediction(coordinator):
     )
     coordinator.answer(method, prediction)
     output = " ".join(run(coordinator, *command, "--wait", "-y").output.split())
-    for part in ("would keep tasks", "shop/db-a stays", "shop/uploads moves agent-2", "shop/web would", "loses /data"):
+    for part in (
+        "keep services",
+        "shop/db-a stays",
+        "shop/uploads moves agent-2",
+        "shop/web would",
+        "loses /data",
+    ):
         assert part in output
     document = json.loads(run(coordinator, *command, "--deadline", "1m", "-o", "json").stdout)
     assert document["tasks"][0]["outcome"] == "stays"

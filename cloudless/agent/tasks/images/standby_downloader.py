@@ -135,7 +135,7 @@ class StandbyDownloader:
         self._failures[download] = NodeCondition(
             kind=STANDBY_DOWNLOAD_FAILED,
             message=message,
-            fix="Fix the error, or the workload cannot move or fail over to this node. The node retries every minute.",
+            fix="Fix the error, or the service cannot move or fail over to this node. The node retries every minute.",
             since_ms=existing.since_ms if existing is not None else self._clock.wall_ms(),
             warning=True,
         )

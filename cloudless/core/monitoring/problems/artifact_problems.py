@@ -56,7 +56,7 @@ def _check_copies(
             "artifact-unavailable",
             subject,
             f"no reachable node has a copy of {title}",
-            f"{first_step} {push} and deploy again. Until then, new tasks may be unable to start.",
+            f"{first_step} {push} and deploy again. Until then, new containers may be unable to start.",
             causes=(f"node-offline/{node_id}" for node_id in holders),
             workloads=workloads,
         )

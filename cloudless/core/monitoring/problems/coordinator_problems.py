@@ -153,7 +153,7 @@ def _find_quorum_problems(view: View, observed: Observations) -> Iterator[Cluste
             "no-quorum",
             "",
             f"there is no leader: {len(observed.responding)} of {voters} voters are reachable, but a quorum requires "
-            f"{quorum_of(voters)}. No changes are possible until the quorum is restored. Tasks keep running unless "
+            f"{quorum_of(voters)}. No changes are possible until the quorum is restored. Services keep running unless "
             "they use automatic failover or stopAfter",
             f"Start the missing coordinators ({join_names(missing)}). If a majority is permanently lost, run "
             "`cloudless cluster recover`.",
@@ -178,7 +178,7 @@ def _find_store_problems(view: View, observed: Observations) -> Iterator[Cluster
             "",
             f"user writes are rejected: {observed.space_shortage}",
             "Run `cloudless cluster maintenance run`. If that is not enough, raise CLOUDLESS_ETCD_QUOTA_MB on all "
-            "coordinators, or delete workloads that you no longer need.",
+            "coordinators, or delete services that you no longer need.",
         )
     if observed.etcd_errors:
         yield build_problem(

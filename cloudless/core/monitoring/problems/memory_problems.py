@@ -69,7 +69,7 @@ def link_memory_shortages(
         linked.append(_link(problem, hosts) if hosts else problem)
     for host in sorted(explaining):
         if not (_is_online(view, host) and find_memory_pressure(view, host)):
-            fix = "Run `cloudless task top` to see what uses the memory, and set memory limits for your workloads."
+            fix = "Run `cloudless task top` to see what uses the memory, and set memory limits for your services."
             yield build_problem(MEMORY_PRESSURE, host, f"node {host} has just run out of memory", fix, nodes=[host])
     yield from linked
 

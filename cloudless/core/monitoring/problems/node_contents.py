@@ -69,7 +69,7 @@ class NodeContents:
             return f"{replace}."
         parts = [f"volume{'s' * (len(self.volumes) > 1)} {join_names(self.volumes)}"] if self.volumes else []
         if self.hidden_volumes:
-            parts.append(f"{self.hidden_volumes} volume{'s' * (self.hidden_volumes > 1)} in other namespaces")
+            parts.append(f"{self.hidden_volumes} volume{'s' * (self.hidden_volumes > 1)} in other projects")
         if self.failing_over == self.volumes and not self.hidden_volumes:
             return f"If the whole host is down, wait for the automatic failover of {parts[0]}. {replace} afterward."
         if alternatives := " ".join(self._describe_other_copies()):

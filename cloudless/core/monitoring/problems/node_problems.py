@@ -119,7 +119,7 @@ def _find_missing_features(info: NodeInfo) -> Iterator[ClusterProblem]:
         yield build_problem(
             "node-cannot-start-tasks",
             info.id,
-            f"node {info.id} cannot start tasks: {info.unable[START]}",
+            f"node {info.id} cannot start containers: {info.unable[START]}",
             _READ_AGENT_LOG.format(node=info.id),
             nodes=[info.id],
         )
@@ -144,7 +144,7 @@ def _find_network_faults(info: NodeInfo, network: NodeNetwork) -> Iterator[Clust
         ("nftables-fault", "service addresses are not working correctly", not network.plain and network.kernel_fault),
         (
             "name-server-fault",
-            "tasks cannot resolve service names",
+            "service names cannot be resolved",
             not network.plain and NAME_SERVER_DOWN not in conditions and network.names_fault,
         ),
         ("proxy-fault", "the proxy is not serving routes", PROXY_DOWN not in conditions and network.proxy_fault),

@@ -56,6 +56,8 @@ from cloudless.core.orchestration.status_summary import stored_downtimes
 from cloudless.core.orchestration.workload_planner import WorkloadPlan, count_planned, plan_workload, sort_by_priority
 from cloudless.core.scheduling import FreeCapacity
 from cloudless.core.state.cluster_view import View
+from cloudless.core.state.releases import has_compose_service
+from cloudless.core.text.compose_nouns import to_compose_nouns
 from cloudless.core.volumes.default_backup_selection import uses_volume_backups
 from cloudless.core.volumes.volume_lookup import uses_standbys
 
@@ -205,7 +207,21 @@ def list_problems(
         problems += guard.run(find_standby_problems, view, now_ms, may_see, nodes)
     problems = guard.run(link_address_changes, problems) or problems
     problems = guard.run(link_disk_failures, problems) or problems
+    problems = guard.run(_use_compose_nouns, view, problems) or problems
     return sorted(problems, key=lambda problem: problem.severity == WARNING)
+
+
+def _use_compose_nouns(view: View, problems: Sequence[ClusterProblem]) -> list[ClusterProblem]:
+    """A message quotes agents and planners, which do not know the kind of file. A fix must suit both kinds."""
+    return [
+        replace(problem, message=to_compose_nouns(problem.message)) if _is_about_services(view, problem) else problem
+        for problem in problems
+    ]
+
+
+def _is_about_services(view: View, problem: ClusterProblem) -> bool:
+    names = (name.partition("/") for name in problem.workloads)
+    return bool(problem.workloads) and all(has_compose_service(view, namespace, name) for namespace, _, name in names)
 
 
 def _find_volume_backup_problems(view: View, now_ms: int, may_see: Callable[[str], bool]) -> list[ClusterProblem]:
@@ -270,6 +286,6 @@ def _find_unattributed_tasks(observed: Observations, workloads: WorkloadProblems
             "tasks-unplaced",
             "",
             "1 task has not been scheduled" if count == 1 else f"{count} tasks have not been scheduled",
-            "Find the affected workloads with `cloudless workload list`, and run `cloudless workload explain` for "
+            "Find the affected services with `cloudless workload list`, and run `cloudless workload explain` for "
             "each of them.",
         )

@@ -31,7 +31,7 @@ def find_restore_problems(view: View, may_see: Callable[[str], bool]) -> Iterato
             fix = f"Fix the cause and run {retry}, or select another backup. To {purpose}, run {alternative}."
             actions = [retry, alternative]
         elif restore.message and not restore.node_id:
-            fix = "Add a suitable node, or change the placement of the workload. The restore then continues."
+            fix = "Add a suitable node, or change the placement of the service. The restore then continues."
         else:
             continue
         yield build_problem(

@@ -21,5 +21,5 @@ def find_tunnel_problems(view: View) -> Iterator[ClusterProblem]:
         if tunnel.error:
             yield build_problem("tunnel-broken", node_id, f"node {node_id}: {tunnel.error}", fix, nodes=[node_id])
     for pair, message in find_broken_pairs(tunnels).items():
-        effect = "Tasks on these nodes cannot reach each other."
+        effect = "Services on these nodes cannot reach each other."
         yield build_problem("tunnel-broken", "+".join(pair), message, f"{effect} {fix}", nodes=list(pair))

@@ -150,7 +150,7 @@ class WorkloadAnalysis:
             commands.insert(0, "volume adopt")
             message = f"{self._name} is waiting for its {noun}, whose disk on {node_id} is no longer in the cluster"
             without_backup = (
-                f"To restore an archive, scale the workload to 0, and run `cloudless volume delete {argument}` and "
+                f"To restore an archive, scale {self._name} to 0, and run `cloudless volume delete {argument}` and "
                 f"`cloudless volume import {argument} --file ARCHIVE`. Otherwise, {release}."
             )
             fix = (
@@ -188,7 +188,7 @@ class WorkloadAnalysis:
             reason = plan.volume_conflict
             action = build_action("volume list", self._record.namespace, arguments="-o wide")
             fix = (
-                f"Run {action} to see where the data is stored. The workload starts as soon as "
+                f"Run {action} to see where the data is stored. {self._name} starts as soon as "
                 "you resolve the conflict, so scale it to 0 first if you want to import data."
             )
         elif plan is not None and plan.unplaced_claims:
@@ -242,7 +242,7 @@ class WorkloadAnalysis:
         crashing_ids = {task.id for task in crashing}
         summary, actions = "keeps failing", [self._logs, self._explain]
         remedy = suggest_remedy(self._view, crashing[0], reason)
-        fix = f"{remedy}Run {self._explain} to see the last output of the failing task."
+        fix = f"{remedy}Run {self._explain} to see the output of the last failure."
         if reason == FailureReason.START_FAILED:
             summary, actions = "cannot start a task", [self._explain]
             fix = f"Fix the cause, or deploy a corrected version. Run {self._explain} to see the whole error."
@@ -349,7 +349,7 @@ class WorkloadAnalysis:
         return self._report(
             "workload-degraded",
             f"{self._describe_readiness()} because of the problem on {join_names(nodes)}",
-            f"{_refer_to(causes)} To see whether the tasks are being replaced, run {self._explain}.",
+            f"{_refer_to(causes)} To see whether the replicas are being replaced, run {self._explain}.",
             min(cause.since_ms for cause in causes),
             actions=[self._logs, self._explain],
             causes=causes,
@@ -366,7 +366,7 @@ class WorkloadAnalysis:
             "workload-failed",
             f"{self._name} has {verb} and will not be restarted: {cause}",
             f"{suggest_remedy(self._view, failed[0], reason)}Run {self._explain} to see the last output. Then deploy "
-            f"a corrected version, run {self._restart} to start it again, or delete the workload.",
+            f"a corrected version, run {self._restart} to start it again, or delete it.",
             min(map(get_last_change_ms, failed)),
             tasks=failed,
             reason=reason,

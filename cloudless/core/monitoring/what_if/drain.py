@@ -22,6 +22,8 @@ from cloudless.core.standbys.evacuations import Evacuation, plan_evacuation
 from cloudless.core.standbys.groups import list_protected_groups
 from cloudless.core.standbys.undo_snapshots import warn_about_move
 from cloudless.core.state.cluster_view import Task, View, list_records
+from cloudless.core.state.releases import has_compose_service
+from cloudless.core.text.compose_nouns import to_compose_nouns
 from cloudless.core.volumes.moves import find_active_moves, switch_to_copies
 from cloudless.core.volumes.names import IMAGE_VOLUME
 from cloudless.errors import Conflict
@@ -133,7 +135,7 @@ def _list_affected_tasks(before: View, run: _DrainRun) -> Iterator[Task]:
 def _describe_task(run: _DrainRun, task: TaskDesired) -> TaskOutcome:
     workload, predicted = run.view.workloads.get((task.namespace, task.workload)), run.view.tasks.get(task.id)
     if workload is None or workload.record.deleted_at_ms:
-        return build_outcome(task, ENDS, "the workload is being deleted")
+        return build_outcome(task, ENDS, "it is being deleted")
     if task.run and task.node_id != run.node_id:
         return build_outcome(task, ENDS, f"run {task.run} is interrupted")
     if task.run:
@@ -145,7 +147,7 @@ def _describe_task(run: _DrainRun, task: TaskDesired) -> TaskOutcome:
     if run.node_id in node_ids or (predicted is not None and predicted.active and not node_ids):
         return build_outcome(task, STAYS, _explain_obstacle(run, task))
     if is_per_node:
-        return build_outcome(task, ENDS, "the workload runs one task per node")
+        return build_outcome(task, ENDS, "it runs once on each node")
     if node_ids:
         return build_outcome(task, MOVES, to_node_id=min(node_ids))
     return build_outcome(task, STRANDED, _explain_obstacle(run, task))
@@ -159,7 +161,8 @@ def _explain_obstacle(run: _DrainRun, task: TaskDesired) -> str:
             return f"volume {record.name} stays on node {run.node_id}"
     plan = run.plans[task.namespace, task.workload]
     diagnoses = (diagnosis.text for slot, diagnosis in plan.unplaced if slot == task.slot)
-    return next(diagnoses, "") or next(iter(plan.waiting), "")
+    reason = next(diagnoses, "") or next(iter(plan.waiting), "")
+    return to_compose_nouns(reason) if has_compose_service(run.view, task.namespace, task.workload) else reason
 
 
 def _describe_volume(run: _DrainRun, record: VolumeRecord, now_ms: int) -> VolumeOutcome:
@@ -174,7 +177,7 @@ def _describe_volume(run: _DrainRun, record: VolumeRecord, now_ms: int) -> Volum
 
 
 def _warn_about_data(before: View, run: _DrainRun, outcome: TaskOutcome) -> Iterator[str]:
-    task, subject = before.tasks[outcome.task_id], f"task {outcome.task_id} of {outcome.namespace}/{outcome.workload}"
+    task, subject = before.tasks[outcome.task_id], f"{outcome.task_id} of {outcome.namespace}/{outcome.workload}"
     if task.observed is not None and task.observed.ephemeral_paths and outcome.outcome != FINISHES:
         yield f"{subject} loses the data in {', '.join(task.observed.ephemeral_paths)}"
     if outcome.outcome != MOVES:

@@ -85,7 +85,7 @@ def test_the_progress_and_the_timeout_name_a_cause_that_can_end_by_itself(coordi
 
 
 @pytest.mark.usefixtures("_no_delay")
-@pytest.mark.parametrize(("deadline_ms", "expected"), [(0, "cannot leave node n1"), (1, "timed out")])
+@pytest.mark.parametrize(("deadline_ms", "expected"), [(0, "service shop/web cannot continue"), (1, "timed out")])
 def test_a_drain_stops_waiting_unless_it_has_a_deadline(coordinator, deadline_ms, expected):
     serve(coordinator, pending(wait=CONFLICT))
     node = {"id": "n1", "tasks_live": 1, "spec": {"draining": True, "drain_until_ms": deadline_ms}}

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from cloudless.adapters.clock_and_ids import RandomIds
-from cloudless.coordinator.controllers.event_messages import describe_transition
+from cloudless.coordinator.controllers.event_messages import adapt_nouns, describe_transition
 from cloudless.coordinator.controllers.event_recorder import BATCH_MAX, EVENTS_PER_CHANGE, EventRecorder
 from cloudless.coordinator.state.expiry_leases import RollingLease
 from cloudless.core import keys
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.keys import Kind
 from cloudless.core.model import CoordinatorRecord, Desired, Severity, TaskDesired, TaskObserved, TaskState
 from cloudless.core.state import Transition
@@ -21,6 +22,7 @@ from tests.harness.builders import build_task_template
 from tests.harness.faulty_store import ANSWER_LOST, script
 from tests.harness.virtual_time import eventually, running, virtually
 from tests.unit.coordinator.leading import CLOCK, leading, report
+from tests.unit.core.monitoring.problems.shop import Shop
 
 SEEN = TaskObserved(task_id="t1", node_id="n1", sequence=1, state=TaskState.RUNNING, attempt=1, ready=False)
 
@@ -169,3 +171,15 @@ async def test_events_that_occur_faster_than_they_are_written_are_aggregated_acr
             f"the same event occurred for {len(tasks) - 3} tasks, starting with task t3: on n1, attempt 0",
         ),
     ]
+
+
+@pytest.mark.parametrize(("labels", "noun"), [({}, "task"), ({PROJECT_LABEL: "shop"}, "container")])
+def test_only_the_events_of_a_compose_service_speak_of_containers(labels, noun):
+    shop = Shop()
+    shop.add("tasks")
+    shop.cluster.add_workload(replace(shop.view.workloads["shop", "tasks"].record, labels=labels))
+    message = "the {} of shop/tasks was killed; run `cloudless task logs ID`"
+    for subject in ("workload/shop/tasks", f"task/{shop.task('tasks').id}"):
+        assert adapt_nouns(shop.view, subject, message.format("task")) == message.format(noun)
+    for subject in ("node/h1", "task/deleted", "cluster"):
+        assert adapt_nouns(shop.view, subject, message.format("task")) == message.format("task")

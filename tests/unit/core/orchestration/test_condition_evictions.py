@@ -332,7 +332,7 @@ def test_the_explanation_mentions_a_replacement_that_the_leader_has_not_started_
     stage = ConditionStage.start()
     node_id = stage.break_runtime(serving=False).desired.node_id
     lines = explain_workload(stage.cluster.machine, *REF, stage.now_ms, {runtime_key(node_id): RUNTIME_GRACE_S}).lines
-    assert f"node {node_id} reports runtime-down (the cause); the affected tasks are due to be replaced" in lines
+    assert f"node {node_id} reports runtime-down (the cause); the affected replicas are due to be replaced" in lines
 
 
 def test_a_task_leaves_a_failed_disk_as_early_as_a_protected_volume():

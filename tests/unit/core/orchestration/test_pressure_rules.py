@@ -171,7 +171,7 @@ def test_the_full_disk_of_a_node_without_a_condition_is_named_too():
     update_info(stage, "n0", unable={"start-tasks": "the disk is almost full"})
     stage.change("v2")
     stage.go_on()
-    assert "node n0 cannot start tasks (the disk is almost full)" in explain(stage).hindrances[0]
+    assert "node n0 cannot start containers (the disk is almost full)" in explain(stage).hindrances[0]
 
 
 def test_a_new_memory_reserve_evicts_nothing_and_is_named_if_it_blocks_a_rollout():

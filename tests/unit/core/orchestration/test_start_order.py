@@ -340,7 +340,7 @@ def test_a_rollout_that_failed_because_of_a_dependency_continues_after_the_depen
     cluster.update_workload("migrate", command=("v3",))
     run(cluster, "migrate", TaskState.COMPLETED)
     plan(cluster, now_ms=NOW_MS + 100_000)
-    assert find_reason(cluster) == "tasks are being replaced"
+    assert find_reason(cluster) == "replicas are being replaced"
     assert active(cluster)[-1].desired.spec.command == ("v2",)
 
 

@@ -89,7 +89,7 @@ def test_a_node_that_can_start_nothing_is_given_nothing() -> None:
     cluster = TestCluster()
     cluster.add_node("n1", unable={"start-tasks": "12Mi are left on its disk"})
     assert nodes_for(cluster, build_request()) == [
-        f"0 of 1 node fits: 1 cannot start tasks now (n1: 12Mi are left on its disk){WHY}"
+        f"0 of 1 node fits: 1 cannot start containers now (n1: 12Mi are left on its disk){WHY}"
     ]
 
 

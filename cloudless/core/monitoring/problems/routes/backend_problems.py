@@ -90,7 +90,7 @@ class BackendAnalysis:
         if not (reports := [report for report in self._task_reports if report.fault.reason == reason]):
             return None
         restart, nodes = self._build_action("workload restart"), sorted({report.node_id for report in reports})
-        resume = "Resume the task on its node with `docker unpause` or `kill -CONT`"
+        resume = "Resume it on its node with `docker unpause` or `kill -CONT`"
         return self._report(
             "route-failing",
             f"{self._describe_entrances()} not responding: {self._name} {TASK_STATES[reason]} on {join_names(nodes)}",
@@ -268,7 +268,7 @@ class BackendAnalysis:
 
     def _name_tasks(self, faults: Iterable[ServiceFault]) -> str:
         tasks = sorted({task_id for fault in faults for task_id in fault.tasks})
-        return f"{self._name} (task{'s' * (len(tasks) > 1)} {join_names(tasks)})"
+        return f"{self._name} ({join_names(tasks)})"
 
     def _build_explain_action(self, url: str) -> ProblemAction:
         return build_action("ingress explain", self._record.namespace, url, arguments=shlex.quote(join_urls([url])))

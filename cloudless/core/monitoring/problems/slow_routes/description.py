@@ -113,15 +113,15 @@ class BottleneckDescription:
     def _describe_gap(self) -> str:
         service, node = self._bottleneck.service, self._bottleneck.node_id
         if not service:
-            return "no task was measured"
+            return "no replica was measured"
         if self._bottleneck.is_unsupported:
             return f"{node} cannot measure what {service} waits for"
         return f"{node} has not reported readings of {service} yet"
 
     def _describe_coincidence(self, coincidence: Coincidence) -> str:
         name = coincidence.name
-        volume = f"volume {name}" if name else "a volume in another namespace"
-        neighbor = f"its neighbor {name}" if name else "a workload in another namespace"
+        volume = f"volume {name}" if name else "a volume of another project"
+        neighbor = f"its neighbor {name}" if name else "a service of another project"
         sentences: dict[str, str] = {
             CoincidenceKind.NEIGHBOR: f"{neighbor} is using much of it",
             CoincidenceKind.BACKUP: f"this coincides with a backup of {volume}",
@@ -159,7 +159,7 @@ class BottleneckDescription:
             limit = self._name_limit(resource, neighbor)
             return f"Set or lower {limit}, move it to another node, or add {hardware} to {node}."
         if neighbor is not None:
-            return f"Ask an admin to limit or move that workload, or to add {hardware} to {node}."
+            return f"Ask an admin to limit or move that service, or to add {hardware} to {node}."
         return f"Run `top` on {node} to see what uses it. Add {hardware} to {node}, or move services to another node."
 
     def _suggest_disk_remedy(self) -> str:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.core import keys
+from cloudless.core.compose_labels import PROJECT_LABEL
 from cloudless.core.model import (
     BackupSettings,
     BackupStatus,
@@ -119,7 +120,7 @@ def test_a_condition_of_an_unknown_kind_is_a_problem_and_only_an_error_degrades_
 
 def test_a_full_disk_is_reported_once_with_or_without_a_condition(shop):
     shop.update_node("h3", unable={"start-tasks": "only 30 MB are free"})
-    assert [p.message for p in shop.problems().values()] == ["node h3 cannot start tasks: only 30 MB are free"]
+    assert [p.message for p in shop.problems().values()] == ["node h3 cannot start containers: only 30 MB are free"]
     shop.set_condition("h3", DISK_PRESSURE, "the disk is full")
     assert list(shop.problems()) == ["disk-pressure/h3"]
 
@@ -153,7 +154,7 @@ def test_a_restricted_user_sees_the_root_cause_but_no_name_from_another_namespac
     assert "bank/accounts" in shop.problems()["node-offline/h1"].fix
     visible = shop.problems("shop")
     assert visible["workload-waiting/shop/db"].causes == ("node-offline/h1",)
-    assert "and of 1 volume in other namespaces" in visible["node-offline/h1"].fix
+    assert "and of 1 volume in other projects" in visible["node-offline/h1"].fix
     assert not any(name in repr(visible) for name in ("bank", "ledger", "accounts", ledger_id))
 
 
@@ -184,14 +185,16 @@ def test_a_crash_loop_is_a_problem_until_the_task_has_run_for_a_minute(shop):
     assert shop.problems() == {}
 
 
-def test_tasks_that_the_leader_keeps_replacing_are_a_crash_loop(shop):
+@pytest.mark.parametrize(("labels", "noun"), [({}, "task"), ({PROJECT_LABEL: "shop"}, "container")])
+def test_tasks_that_the_leader_keeps_replacing_are_a_crash_loop(shop, labels, noun):
     shop.add("web", start=False)
+    shop.cluster.add_workload(replace(shop.view.workloads["shop", "web"].record, labels=labels))
     for _ in range(RESTARTS_MIN):
         shop.report("web", TaskState.FAILED, message="no such image", finished_at_ms=shop.now_ms)
         shop.now_ms += 10_000
         shop.schedule()
     (problem,) = shop.problems().values()
-    assert (problem.message, problem.since_ms) == ("shop/web cannot start a task: no such image", NOW_MS)
+    assert (problem.message, problem.since_ms) == (f"shop/web cannot start a {noun}: no such image", NOW_MS)
 
 
 def test_a_job_that_has_failed_is_a_problem(shop):

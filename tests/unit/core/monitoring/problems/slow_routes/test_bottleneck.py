@@ -251,7 +251,7 @@ def test_a_neighbor_in_another_namespace_is_named_only_to_those_who_may_see_it()
     visible, hidden = describe(shop, BUSY_NEIGHBOR), describe(shop, BUSY_NEIGHBOR, ["shop"])
     assert HOG in visible.message
     assert HOG in visible.fix
-    assert "a workload in another namespace" in hidden.message
+    assert "a service of another project" in hidden.message
     assert "batch" not in repr((hidden.message, hidden.fix, hidden.coincidences))
 
 
