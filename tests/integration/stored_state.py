@@ -40,7 +40,7 @@ _VOLATILE = re.compile(
     r"|target(Warning|Failed)"
 )
 """Fields that change without any write by a user."""
-_UNPLACED = re.compile(r"(\d+) tasks? ha(?:s|ve) (?:no node|not been scheduled)")
+_UNPLACED = re.compile(r"(\d+) (?:task|container)s? ha(?:s|ve) (?:no node|not been scheduled)")
 """Earlier releases report unplaced tasks in one message, and the current release has one message per workload."""
 _DEPENDS_ON_ONLINE_NODES = {
     "cluster status": {"nodesOffline", "nodesCordoned"},
