@@ -33,7 +33,7 @@ export function backupTargetsTab(context) {
     recoveryKeyPending && pendingKeyNotice(context),
     new Table({ name: title, columns, rows: targets, empty }).element,
   ]);
-  const description = "A target stores encrypted backups. Enable backups on the Volumes tab of each project.";
+  const description = "A target stores encrypted backups. Each project's Volumes tab has its backup settings.";
   const actions = [canEdit && button("Add target", () => openTarget(context, null, list.refresh), { kind: "primary" })];
   return { title, element: panel({ title, description, actions }, list.element), end: list.end };
 }

@@ -36,6 +36,6 @@ function renderSummary({ failures, unprotected }) {
   const title = "What this project survives";
   return [
     panel({ title }, new Table({ name: title, columns: COLUMNS, rows: failures }).element),
-    panel({ title: "Remaining risks" }, h("ul", {}, unprotected.map((risk) => h("li", {}, sentence(risk))))),
+    panel({ title: "Remaining risks" }, h("ul", { class: "change-notes" }, unprotected.map((risk) => h("li", {}, sentence(risk))))),
   ];
 }

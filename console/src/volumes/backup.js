@@ -5,13 +5,13 @@ import { warnings } from "../operations/elements.js";
 import { createWriter } from "../operations/requests.js";
 import { failed, followProgress, pending, succeeded } from "../operations/steps.js";
 import { VOLUME_ACTIONS } from "./actions.js";
-import { readBackups } from "./queries.js";
+import { formatVolume, readBackups } from "./queries.js";
 import { pendingKeyNotice } from "./recovery_key.js";
 import { operationProgress } from "./status.js";
 
 export function openBackup(context, subject) {
   confirmRun(context, subject, "backup", {
-    title: `Back up ${subject.namespace}/${subject.name}`,
+    title: `Back up ${subject.namespace}/${formatVolume(subject.name)}`,
     text: "The volume's containers keep running, but they may be frozen briefly so that the backup is consistent. "
       + "The new backup counts toward the retention, so an older backup may expire.",
     verb: "Back up",
@@ -20,7 +20,7 @@ export function openBackup(context, subject) {
 
 export function openVerification(context, subject) {
   confirmRun(context, subject, "verification", {
-    title: `Verify the newest backup of ${subject.namespace}/${subject.name}`,
+    title: `Verify the newest backup of ${subject.namespace}/${formatVolume(subject.name)}`,
     text: "The backup is restored to a temporary directory and checked. The volume is not affected.",
     verb: "Verify",
   });

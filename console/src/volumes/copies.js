@@ -7,18 +7,18 @@ import { callMethod, createWriter, rejection } from "../operations/requests.js";
 import { prepare } from "../operations/steps.js";
 import { notice } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "./actions.js";
-import { createVolumeWriter, findVolume, listVolumes } from "./queries.js";
+import { createVolumeWriter, findVolume, formatVolume, listVolumes } from "./queries.js";
 
 // Return the volumes of the namespace, and fail if the copy has since been deleted or become the volume's data.
 async function requireCopy({ namespace, name, id, nodeId }) {
   const volumes = await listVolumes(namespace);
   if (volumes.some((volume) => volume.id === id && volume.nodeId === nodeId && volume.state === "COPY")) return volumes;
-  throw rejection(`Directory ${id} is no longer a copy of volume ${name}.`);
+  throw rejection(`Directory ${id} is no longer a copy of volume ${formatVolume(name)}.`);
 }
 
 export function openAdopt({ announce }, copy) {
   const { namespace, name, id, nodeId } = copy;
-  const title = `Use a copy of ${namespace}/${name}`;
+  const title = `Use a copy of ${namespace}/${formatVolume(name)}`;
   prepare(title, () => requireCopy(copy), (volumes) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.adopt, copy, volumes);
     const { matchingVolumes, relatedVolumes } = volumes.find((volume) => volume.id === id && volume.nodeId === nodeId);
@@ -32,14 +32,14 @@ export function openAdopt({ announce }, copy) {
     const content = unchanged.length > 0 && notice("odd",
       `These related volumes keep their current data, which may not match the copy: ${unchanged.join(", ")}.`);
     const request = { id, nodeId, withMatching: matchingVolumes.length > 0 };
-    const run = () => write(request).then(() => announce(`Volume ${name} uses the copy`));
+    const run = () => write(request).then(() => announce(`Volume ${formatVolume(name)} uses the copy`));
     ask({ title, text, content, verb: "Use copy", danger: true, run });
   });
 }
 
 export function openDelete({ announce }, copy) {
   const { namespace, name, id, nodeId } = copy;
-  const title = `Delete a copy of ${namespace}/${name}`;
+  const title = `Delete a copy of ${namespace}/${formatVolume(name)}`;
   const inspect = () => callMethod("VolumeService/InspectVolumes", { namespace, ids: [id] }, { isRead: true });
   prepare(title, () => Promise.all([requireCopy(copy), inspect()]), ([volumes, inspected]) => {
     // If only copies of the volume exist, there is no revision to compare.
@@ -52,7 +52,7 @@ export function openDelete({ announce }, copy) {
           + "that exist only in this copy.",
         details?.undoable ? "You can undelete it on the Volumes tab for up to 24 hours." : "You cannot undo this.",
       ],
-      fields: [{ name: "confirmation", label: `Type ${name} to confirm`, match: name }],
+      fields: [{ name: "confirmation", label: `Type ${formatVolume(name)} to confirm`, match: formatVolume(name) }],
       verb: "Delete copy",
       danger: true,
       run: () => write({ id, nodeId }).then(() => announce("The copy is deleted")),
@@ -61,16 +61,16 @@ export function openDelete({ announce }, copy) {
 }
 
 export function openUndelete(context, { namespace, name, id, nodeId }) {
-  const title = `Undelete ${namespace}/${name}`;
+  const title = `Undelete ${namespace}/${formatVolume(name)}`;
   const write = createWriter(VOLUME_ACTIONS.undelete.method);
   async function run({ newName }) {
     const { volume } = await write({ namespace, name, id, nodeId, newName, allowCopy: true });
-    const page = link(newName, "volumes", namespace, newName);
+    const page = link(formatVolume(newName), "volumes", namespace, newName);
     showInfo(title, notice("good", volume?.state === "COPY"
       ? ["The data is back as a copy of volume ", page, ", whose current data is unchanged."]
       : ["The data is back as volume ", page, "."]));
   }
-  const hint = `If volume ${name} exists, the data returns as one of its copies. Enter another name for a new volume.`;
+  const hint = "If the volume exists, the data returns as one of its copies. Enter another name for a new volume.";
   ask({
     title,
     text: `The deleted data on node ${nodeId} returns. No existing data is replaced.`,

@@ -10,18 +10,20 @@ import { Table } from "../table.js";
 import { badge, buttonRow, emptyState, notice, panel } from "../ui/components.js";
 import { actionButton } from "./actions.js";
 import {
-  canUndo, findPolicy, findVolume, hasUsableData, listBackups, listPeriods, listVolumes, readBackups,
+  canUndo, findPolicy, findVolume, formatVolume, hasUsableData, listBackups, listPeriods, listVolumes, readBackups,
 } from "./queries.js";
 import * as status from "./status.js";
 
 export function volumePage(context, { namespace, name }) {
   const offer = (id, options, selection) => actionButton(context, id, { namespace, name, ...selection }, options);
   const snapshots = snapshotSection({ namespace, name }, offer);
+  const label = h("span", {}, formatVolume(name));
   const load = (signal) => Promise.all([listVolumes(namespace, signal), readBackups({ namespace, name }, signal)]);
   const content = liveStatus(load, ([volumes, backups]) => {
     const { repositories, policies } = backups;
     const volume = findVolume(volumes, name);
     const copies = volumes.filter((other) => other.name === name && other.state === "COPY");
+    label.textContent = formatVolume(name);
     snapshots.setVisible(hasUsableData(volume));
     if (!volume && !copies.length && !repositories.length) return emptyState(`Volume ${name} does not exist.`);
     const mayProtect = !volume?.drive && !context.store.findPreview(namespace);
@@ -33,12 +35,12 @@ export function volumePage(context, { namespace, name }) {
     ];
   });
   const trail = [link(namespace, "projects", namespace), link("Volumes", "projects", namespace, "volumes")];
-  const element = h("div", { class: "page" }, heading(name, ...trail), content.element, snapshots.element);
+  const element = h("div", { class: "page" }, heading(label, ...trail), content.element, snapshots.element);
   function end() {
     content.end();
     snapshots.setVisible(false);
   }
-  return { title: `Volume ${namespace}/${name}`, element, end };
+  return { title: `Volume ${namespace}/${formatVolume(name)}`, element, end };
 }
 
 function summary(volume, copies, offer) {
@@ -183,7 +185,7 @@ function standbyPanel(volume, offer) {
       ["Lag", `${status.describeLag(standby)} (limit: ${protection.maxLagS} s)`],
       ["Failover", protection.failover === "FAILOVER_MODE_AUTO" ? "Automatic" : "Manual"],
       ["Updated", `Every ${protection.intervalS} s`],
-      ["Together with", standby.group.filter((name) => name !== volume.name).join(", ")]),
+      ["Together with", standby.group.filter((name) => name !== volume.name).map(formatVolume).join(", ")]),
     detail(sentence(standby.message))));
 }
 

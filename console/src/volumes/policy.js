@@ -9,7 +9,7 @@ import { callMethod, concurrentEdit, createWriter, operationOf } from "../operat
 import { prepare } from "../operations/steps.js";
 import { notice } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "./actions.js";
-import { findPolicy, readBackups } from "./queries.js";
+import { findPolicy, formatVolume, readBackups } from "./queries.js";
 import { pendingKeyNotice } from "./recovery_key.js";
 import { describeRetention, describeSchedule, joinNames } from "./status.js";
 
@@ -26,7 +26,7 @@ const CONVERSION_NOTICE = "Unless the volume is already in the node's Btrfs pool
   + "once. The pool never shrinks, and can halve database throughput.";
 const PERIODS = { keepLast: "Newest", keepDaily: "Daily", keepWeekly: "Weekly", keepMonthly: "Monthly" };
 
-const describeScope = ({ namespace, name }) => (name ? `${namespace}/${name}` : `project ${namespace}`);
+const describeScope = ({ namespace, name }) => (name ? `${namespace}/${formatVolume(name)}` : `project ${namespace}`);
 const readPolicy = async (subject) =>
   ({ ...DEFAULTS, ...findPolicy((await readBackups(subject)).policies, subject.name) });
 
@@ -81,7 +81,7 @@ function confirmPolicy(context, subject, title, policy, settings, onBack) {
     [...new Set((policy.enabled ? [policy, settings] : [settings]).map(describe))].join(" → ");
   const content = stack(
     factList(
-      ["Volumes", subject.name || "All current and future volumes without their own settings"],
+      ["Volumes", formatVolume(subject.name) || "All current and future volumes without their own settings"],
       ["Schedule", compare(describeSchedule)],
       ["Target", compare(({ target }) => target || "Default")],
       ...("method" in settings ? [["Method", compare(({ method }) => METHODS[method] ?? method)]] : []),

@@ -5,7 +5,7 @@ import { factList, progressNotice, warnings } from "../operations/elements.js";
 import { callMethod } from "../operations/requests.js";
 import { failed, followProgress, pending, prepare, succeeded } from "../operations/steps.js";
 import { VOLUME_ACTIONS } from "./actions.js";
-import { createVolumeWriter, findVolume, listVolumes } from "./queries.js";
+import { createVolumeWriter, findVolume, formatVolume, listVolumes } from "./queries.js";
 import { joinNames } from "./status.js";
 
 const MODES = [["FAILOVER_MODE_MANUAL", "Manual"], ["FAILOVER_MODE_AUTO", "Automatic"]];
@@ -21,7 +21,7 @@ const FIELDS = [
 const WRITE_COST = "Peak write throughput can drop to half or less, because the data is stored on Btrfs.";
 
 export function openProtect(context, { namespace, name }) {
-  const title = `Standby of ${namespace}/${name}`;
+  const title = `Standby of ${namespace}/${formatVolume(name)}`;
   prepare(title, () => listVolumes(namespace), (volumes) => ask({
     title,
     text: "A standby is a copy on another node. It does not replace backups, because it also receives deletions.",
@@ -67,7 +67,7 @@ function describeStandby(standby) {
 }
 
 export function openUnprotect({ announce }, { namespace, name }) {
-  const title = `Remove the standby of ${namespace}/${name}`;
+  const title = `Remove the standby of ${namespace}/${formatVolume(name)}`;
   const loadPlan = () => callMethod(VOLUME_ACTIONS.unprotect.method, { namespace, name, dryRun: true });
   prepare(title, loadPlan, ({ volumes }) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.unprotect, { namespace, name }, volumes);
@@ -77,7 +77,7 @@ export function openUnprotect({ announce }, { namespace, name }) {
         + "fail over or revert. The containers keep running with their data.",
       verb: "Remove standby",
       danger: true,
-      run: () => write().then(() => announce(`Volume ${name} no longer has a standby`)),
+      run: () => write().then(() => announce(`Volume ${formatVolume(name)} no longer has a standby`)),
     });
   });
 }

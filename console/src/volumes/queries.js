@@ -3,9 +3,17 @@
 import { get } from "../api.js";
 import { concurrentEdit, createWriter } from "../operations/requests.js";
 
+// The paths of the folders that were listed. The name of a folder's volume is derived from its path.
+const paths = new Map();
+
 export async function listVolumes(namespace, signal) {
-  return (await get("/v1/volumes", { namespace }, { signal })).volumes;
+  const { volumes } = await get("/v1/volumes", { namespace }, { signal });
+  for (const volume of volumes) paths.set(volume.name, volume.path);
+  return volumes;
 }
+
+// Return a volume's name as the Compose file writes it, such as `./data` for a folder.
+export const formatVolume = (name) => paths.get(name) || name;
 
 // Return the current data of a volume. Its copies have the same name.
 export const findVolume = (volumes, name) => volumes.find((volume) => volume.name === name && volume.state !== "COPY");

@@ -11,7 +11,8 @@ import { zonedMoment } from "../time_zone.js";
 import { buttonRow, notice, timeAgo } from "../ui/components.js";
 import { actionButton, VOLUME_ACTIONS } from "./actions.js";
 import {
-  canUndo, createVolumeWriter, findVolume, hasUsableData, listBackups, listVolumes, readBackups, readVolume,
+  canUndo, createVolumeWriter, findVolume, formatVolume, hasUsableData, listBackups, listVolumes, readBackups,
+  readVolume,
 } from "./queries.js";
 import { RestoreForm } from "./restore_form.js";
 import { describeOrigin, joinNames, joinTasks, restoreProgress } from "./status.js";
@@ -20,11 +21,11 @@ const UNDO_PHASES = ["RESTORE_PHASE_UNDOING", "RESTORE_PHASE_UNDONE"];
 
 export function openRestore(context, subject) {
   const { namespace, name } = subject;
-  const title = `Restore ${namespace}/${name}`;
+  const title = `Restore ${namespace}/${formatVolume(name)}`;
   async function loadForm() {
     const [volumes, { repositories }] = await Promise.all([listVolumes(namespace), readBackups(subject)]);
     if (!listBackups(repositories).some((backup) => backup.restorable)) {
-      throw rejection(`Volume ${name} has no backup that can be restored.`);
+      throw rejection(`Volume ${formatVolume(name)} has no backup that can be restored.`);
     }
     return new RestoreForm(context, subject, volumes, repositories);
   }
@@ -72,7 +73,8 @@ function describeRestore(plan) {
 }
 
 function describeSource({ name, restore: { source, nodeId } }) {
-  return h("p", {}, "Volume ", h("strong", {}, name), ` will be restored${nodeId && ` on node ${nodeId}`} `,
+  return h("p", {}, "Volume ", h("strong", {}, formatVolume(name)),
+    ` will be restored${nodeId && ` on node ${nodeId}`} `,
     `${describeOrigin(source, zonedMoment)} (${bytes(source.sizeBytes)}).`);
 }
 
@@ -93,7 +95,7 @@ function followRestore(context, title, { namespace, name }, { order, mismatches 
 }
 
 export function openUndo(context, { namespace, name }) {
-  const title = `Undo the restore of ${namespace}/${name}`;
+  const title = `Undo the restore of ${namespace}/${formatVolume(name)}`;
   const follow = (response) => followUndo(title, { namespace, name }, response);
   const loadPlan = (only) => callMethod(VOLUME_ACTIONS.undoRestore.method, { namespace, name, only, dryRun: true });
   function review(volumes, plan, only) {
@@ -109,7 +111,8 @@ export function openUndo(context, { namespace, name }) {
     if (!others.length) return prepare(title, () => loadPlan(false), (plan) => review(volumes, plan, false));
     return ask({
       title,
-      text: `Volume ${name} was restored together with ${joinNames(others)}, so they are switched back together.`,
+      text: `Volume ${formatVolume(name)} was restored together with ${joinNames(others)}, `
+        + "so they are switched back together.",
       fields: [{ name: "only", type: "checkbox", label: "Only this volume" }],
       verb: "Review changes",
       run: async ({ only }) => review(volumes, await loadPlan(only), only),
@@ -158,7 +161,7 @@ function describeStartup(volumes, workloads, result, ...notes) {
 }
 
 export function openCancel(context, { namespace, name }) {
-  const title = `Restore of ${namespace}/${name}`;
+  const title = `Restore of ${namespace}/${formatVolume(name)}`;
   const write = createWriter(VOLUME_ACTIONS.cancelRestore.method);
   const readRestore = async () => (await readVolume({ namespace, name }))?.restore;
   prepare(title, readRestore, (restore) => ask({
@@ -167,7 +170,7 @@ export function openCancel(context, { namespace, name }) {
     async run() {
       // The volume's revision changes with the progress, so it cannot identify the restore.
       const current = await readRestore();
-      if (current && current.order !== restore?.order) throw concurrentEdit(`Volume ${name}`);
+      if (current && current.order !== restore?.order) throw concurrentEdit(`Volume ${formatVolume(name)}`);
       const { canceled } = await write({ namespace, name });
       showInfo(title, h("p", {}, canceled ? "The request was discarded." : "The request had already ended."));
     },

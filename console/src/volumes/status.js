@@ -14,7 +14,7 @@ export const volumeBadge = ({ state }) => badge(word(state), VOLUME_TONES[state]
 export const standbyBadge = ({ state }) => badge(word(state), STANDBY_TONES[state] ?? "bad");
 export const backupBadge = ({ state }) => badge(state, BACKUP_TONES[state] ?? "bad");
 export const shortId = (id) => id.slice(0, 8);
-export const joinNames = (volumes) => volumes.map((volume) => volume.name).join(", ");
+export const joinNames = (volumes) => volumes.map((volume) => volume.path || volume.name).join(", ");
 export const joinTasks = (volumes) => [...new Set(volumes.flatMap((volume) => volume.taskIds))].join(", ");
 export const describeLag = ({ lagS }) => (lagS === undefined ? "no data yet" : `${duration(Math.ceil(lagS))} behind`);
 export const describeSchedule = (policy) =>

@@ -7,11 +7,11 @@ import { callMethod } from "../operations/requests.js";
 import { failed, followProgress, pending, prepare, succeeded } from "../operations/steps.js";
 import { notice } from "../ui/components.js";
 import { VOLUME_ACTIONS } from "./actions.js";
-import { createVolumeWriter, findVolume, listVolumes } from "./queries.js";
+import { createVolumeWriter, findVolume, formatVolume, listVolumes } from "./queries.js";
 import { describeFailover, joinNames, joinTasks, switchNoun, switchProgress } from "./status.js";
 
 export function openFailover(context, { namespace, name }) {
-  const title = `Fail over ${namespace}/${name}`;
+  const title = `Fail over ${namespace}/${formatVolume(name)}`;
   prepare(title, () => callMethod(VOLUME_ACTIONS.failOver.method, { namespace, name, dryRun: true }), (plan) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.failOver, { namespace, name }, plan.volumes);
     const confirmation = {
@@ -42,7 +42,7 @@ function describeLoss(plan) {
 }
 
 export function openRevert(context, { namespace, name, number }) {
-  const title = `Revert ${namespace}/${name} to snapshot ${number}`;
+  const title = `Revert ${namespace}/${formatVolume(name)} to snapshot ${number}`;
   const loadPlan = () => callMethod(VOLUME_ACTIONS.revert.method, { namespace, name, number, dryRun: true });
   prepare(title, loadPlan, ({ volumes, snapshot }) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.revert, { namespace, name }, volumes);
@@ -74,7 +74,7 @@ function followSwitch(title, namespace, { order }) {
 }
 
 export function openAcknowledge({ announce }, { namespace, name }) {
-  const title = `Acknowledge the failover of ${namespace}/${name}`;
+  const title = `Acknowledge the failover of ${namespace}/${formatVolume(name)}`;
   prepare(title, () => listVolumes(namespace), (volumes) => {
     const write = createVolumeWriter(VOLUME_ACTIONS.acknowledge, { namespace, name }, volumes);
     const failovers = findVolume(volumes, name)?.failovers ?? [];

@@ -7,7 +7,9 @@ import { liveStatus } from "../operations/status_view.js";
 import { Table } from "../table.js";
 import { badge, panel, timeAgo } from "../ui/components.js";
 import { actionButton } from "./actions.js";
-import { findPolicy, findVolume, hasUsableData, listBackups, listVolumes, readBackups } from "./queries.js";
+import {
+  findPolicy, findVolume, formatVolume, hasUsableData, listBackups, listVolumes, readBackups,
+} from "./queries.js";
 import { describeLag, findSkipReason, isOnOwnNode, listBackupErrors, standbyBadge, volumeBadge } from "./status.js";
 
 export function volumesTab(context, { namespace }) {
@@ -46,10 +48,7 @@ function buildRows(namespace, volumes, { repositories, policies, pendingVolumes 
 
 function volumeTable(context, namespace, rows) {
   const columns = [
-    {
-      title: "Volume",
-      cell: ({ name, volume }) => link(volume?.path ? `${name} (${volume.path})` : name, "volumes", namespace, name),
-    },
+    { title: "Volume", cell: ({ name }) => link(formatVolume(name), "volumes", namespace, name) },
     { title: "State", cell: stateCell },
     { title: "Location", cell: ({ volume }) => volume?.drive || volume?.nodeId },
   ];
@@ -101,7 +100,7 @@ function buildButtons(context, { namespace, name, volume, repositories }) {
 
 function deletedPanel(context, rows) {
   const columns = [
-    { title: "Volume", cell: (volume) => volume.name },
+    { title: "Volume", cell: (volume) => volume.path || volume.name },
     { title: "Node", cell: (volume) => volume.nodeId },
     { title: "Deleted", cell: (volume) => timeAgo(volume.deletedAtMs) },
     { title: "Kept until", cell: (volume) => moment(volume.expiresAtMs) },

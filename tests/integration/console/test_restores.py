@@ -41,7 +41,7 @@ APP = {"image": IMAGE, "command": ["sleep", "9999"], "init": True, "volumes": ["
 
 
 def deploy(team, directory, service):
-    volumes = {mount.partition(":")[0]: {} for mount in service["volumes"]}
+    volumes = {mount.partition(":")[0]: {} for mount in service["volumes"] if not mount.startswith(".")}
     file = directory / "compose.yaml"
     file.write_text(json.dumps({"name": "shop", "services": {"app": service}, "volumes": volumes}))
     team.run(f"compose -f {file} up -d")
@@ -186,3 +186,16 @@ def test_default_backups_on_a_single_server_are_shown_with_their_location(team, 
     card.get_by_text("Backed up on the same server").click()
     page.get_by_text("On the same server", exact=True).wait_for()
     assert page.get_by_text("Not scheduled").count() == 0
+
+
+def test_a_folder_is_named_by_its_path(team, tmp_path):
+    (tmp_path / "content").mkdir()
+    deploy(team, tmp_path, {**APP, "volumes": ["./content:/content"]})
+    page = open_volume(team)
+    go(page, "projects/shop/volumes")
+    page.get_by_role("link", name="./content", exact=True).click()
+    page.get_by_role("heading", name="./content", exact=True).wait_for()
+    page.reload()
+    page.get_by_role("heading", name="./content", exact=True).wait_for()
+    click(page, "Back up now")
+    wait_for_text(page, "Back up shop/./content")
