@@ -176,7 +176,7 @@ def _show_settings(options: Options, response: GetNetworkResponse | SetNetworkRe
         ("ACME email", settings.acme_email or "none"),
         (
             "ACME roots",
-            f"the ACME server is verified with the system root CAs and {roots} custom root CAs"
+            f"the ACME server is verified with the system root CAs and {roots} of your own"
             if roots
             else "the ACME server is verified with the system root CAs",
         ),

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-import sys
 from collections.abc import Mapping
 from concurrent.futures import Future
 from dataclasses import replace
@@ -18,7 +16,7 @@ from cloudless.cli.output.formats import show_list, show_table
 from cloudless.cli.output.object_views import COORDINATORS, get_total_memory_mb
 from cloudless.cli.output.problem_views import format_problems, format_unmatched_silences
 from cloudless.cli.output.project_views import build_project_listing
-from cloudless.cli.output.wrapping import wrap_line
+from cloudless.cli.output.wrapping import echo_aligned
 from cloudless.core.text.quantities import format_size
 from cloudless.errors import CloudlessError
 from cloudless.rpc.v1.usage_pb2 import NodeUsage
@@ -30,8 +28,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_LABEL = re.compile(r"[a-z]+ {2,}| +(?:- )?|")
-"""The severity or the indentation at the start of a problem's line."""
 _COORDINATOR_HEADINGS = ("COORDINATOR", "ROLE", "CONNECTED", "API", "UPTIME")
 
 
@@ -46,25 +42,17 @@ def show_overview(options: Options, status: GetStatusResponse, inventory: Invent
 def _show_problems(status: GetStatusResponse) -> None:
     problems = list(format_problems(status.cluster_problems, omitted=status.cluster_problems_omitted))
     silences = list(format_unmatched_silences(status.silences))
-    _echo_wrapped(f"Health: {describe_health(status)}{_qualify_health(status)}")
+    echo_aligned(f"Health: {describe_health(status)}{_qualify_health(status)}")
     for lines in filter(None, (problems, silences)):
         click.echo()
         for line in lines:
-            _echo_wrapped(line)
+            echo_aligned(line)
 
 
 def _qualify_health(status: GetStatusResponse) -> str:
     if status.health == "unavailable":
         return f"; this is the last known state, from {format_duration(status.header.staleness_s)} ago"
     return "" if status.cluster_problems else ", no problems"
-
-
-def _echo_wrapped(line: str) -> None:
-    if not sys.stdout.isatty():
-        return click.echo(line)
-    label = _LABEL.findall(line)[0]
-    for row in wrap_line(label, line.removeprefix(label)):
-        click.echo(row)
 
 
 def _show_projects(options: Options, status: GetStatusResponse, inventory: Inventory) -> None:

@@ -10,6 +10,7 @@ import click
 
 COLUMNS_MAX = 120
 _WORD = re.compile(r"(?:`[^`]*`|\S)+")
+_LABEL = re.compile(r"[a-z]+ {2,}| +(?:- )?|")
 _CONTINUATION = " \\"
 
 
@@ -17,6 +18,13 @@ def echo_wrapped(lines: Iterable[str], *, err: bool = False) -> None:
     for line in lines:
         for row in wrap_line("", line):
             click.echo(row, err=err)
+
+
+def echo_aligned(line: str, *, err: bool = False) -> None:
+    """Print a line, and align its continuation after its indentation or its label, such as a problem's severity."""
+    label = _LABEL.findall(line)[0]
+    for row in wrap_line(label, line.removeprefix(label)):
+        click.echo(row, err=err)
 
 
 def wrap_line(label: str, text: str) -> list[str]:

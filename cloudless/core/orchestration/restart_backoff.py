@@ -129,6 +129,12 @@ def describe_exit(task: Task) -> str:
     return f"exit code {observed.exit_code}" if observed.exit_code >= 0 else observed.state.value
 
 
+def describe_last_crash(task: Task) -> str:
+    """Like `describe_exit`, but without the time and the number of the next restart."""
+    history = task.observed and task.observed.crash_history
+    return _shorten(history.message) if history and history.message else describe_exit(task)
+
+
 def _shorten(message: str) -> str:
     """Truncate a long message between two words. A very long word, such as a path, is cut instead of dropped."""
     if len(message) <= EXIT_MESSAGE_MAX:

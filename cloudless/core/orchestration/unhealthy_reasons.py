@@ -13,7 +13,12 @@ from itertools import takewhile
 
 from cloudless.core.model import TaskState
 from cloudless.core.orchestration.prefetch.prefetch_status import describe_prefetch
-from cloudless.core.orchestration.restart_backoff import STABLE_MS, describe_exit, has_failed_to_start
+from cloudless.core.orchestration.restart_backoff import (
+    STABLE_MS,
+    describe_exit,
+    describe_last_crash,
+    has_failed_to_start,
+)
 from cloudless.core.orchestration.task_inventory import Slot, TaskInventory
 from cloudless.core.scheduling import Diagnosis
 from cloudless.core.state.cluster_view import Task
@@ -148,7 +153,7 @@ def _describe_task(task: Task) -> str:
 
 def _describe_restarts(task: Task) -> str:
     times = "once" if task.crashes == 1 else f"{task.crashes} times"
-    return f"{'failed to start' if has_failed_to_start(task) else 'restarted'} {times}, {describe_exit(task)}"
+    return f"{'failed to start' if has_failed_to_start(task) else 'restarted'} {times}, {describe_last_crash(task)}"
 
 
 def _describe_last_exit(slot: Slot) -> list[str]:

@@ -86,7 +86,7 @@ def _assess_target(view: View, namespace: str, target: BackupTargetRecord, now_m
     age = format_age(recovery.recovery_point_ms, now_ms)
     restorable = list(describe_restorable(view, namespace, now_ms))
     exception = ", except for the archived database commits" if restorable else ""
-    yield result, f"`cloudless cluster create --restore` would lose the changes of the last {age}{exception}"
+    yield result, f"a recovery on new hosts would lose the changes of the last {age}{exception}"
     yield from ((YES, text) for text in restorable)
 
 

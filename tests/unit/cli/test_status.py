@@ -127,7 +127,6 @@ def test_an_incomplete_list_of_problems_confirms_no_health(coordinator, fields):
 
 def test_a_terminal_wraps_a_problem_below_its_text(monkeypatch, capsys):
     monkeypatch.setattr("cloudless.cli.output.wrapping._count_columns", lambda: 30)
-    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     problem = {"severity": "critical", "message": "the node h1 has been offline", "fix": "Run `cloudless doctor` now."}
     status_overview._show_problems(rpc.GET_STATUS.response(health="degraded", cluster_problems=[problem]))
     assert capsys.readouterr().out.splitlines()[2:] == [

@@ -122,7 +122,7 @@ def _build_listing(releases: Sequence[ReleaseSummary], namespace: str) -> Listin
         Column("STATUS", lambda release: format_enum(ReleaseStatus.DESCRIPTOR, release.status)),
         Column("AGE", lambda release: format_age(release.created_at_ms, now_ms)),
         Column("RESTORE POINT", lambda release: _describe_point(release, release.number in restored), optional=True),
-        Column("COMMIT", _describe_commit),
+        Column("COMMIT", _describe_commit, optional=True),
         Column("BY", lambda release: describe_actor(release.created_by) or "-"),
         Column("CHANGES", _summarize_changes),
         Column("WARNING", lambda release: "; ".join(describe_kills(release, namespace)) or "-", optional=True),

@@ -43,6 +43,7 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
     from cloudless.cli.compose.preview_hints import select_preview
     from cloudless.cli.output.formats import show_list
     from cloudless.cli.output.problem_views import format_problems
+    from cloudless.cli.output.wrapping import echo_aligned
     from cloudless.client.compose.deployed_project import list_tasks
     from cloudless.client.compose.status import (
         list_problems,
@@ -72,7 +73,7 @@ def ps(services: tuple[str, ...], include_ended: bool, quiet: bool, only_names: 
     for line in format_problems(problems, wide=options.output == "wide"):
         from cloudless.core.compose.compose_terms import to_compose_terms  # This loads all manifest fields.
 
-        click.echo(select_preview(to_compose_terms(line), get_project_selection().preview), err=True)
+        echo_aligned(select_preview(to_compose_terms(line), get_project_selection().preview), err=True)
     if hidden := dict.fromkeys(row.service for row in all_rows if row not in rows):
         click.echo(f"use --all to show these stopped or exited services: {', '.join(hidden)}", err=True)
 

@@ -78,34 +78,31 @@ def find_running_task(client: Client, namespace: str, workload: str, slot: int |
     """
     tasks = [task for task in list_tasks(client, namespace, workload) if slot in (None, task.desired.slot)]
     running = [(task.desired.run, task.desired.slot, task.desired.id) for task in tasks if task.state == "RUNNING"]
-    if not running:
-        _reject_stopped_service(client, namespace, workload)
-        where = "" if slot is None else f" in slot {slot}"
-        newest = {task.desired.slot: task for task in sorted(tasks, key=lambda task: task.desired.created_at_ms)}
-        unknown = next((task.desired for task in newest.values() if task.state == "UNKNOWN"), None)
-        detail = (
-            f": the state of task {unknown.id} is unknown because node {unknown.node_id} or its Docker engine is "
-            "unavailable"
-            if unknown is not None
-            else ""
-        )
-        raise NotFound(
-            f"workload {namespace}/{workload} has no running task{where}{detail}",
-            hint=f"run `cloudless workload explain {namespace}/{workload}` to see why no task is running",
-        )
-    return min(running)[-1]
+    if running:
+        return min(running)[-1]
+    service = _find_started_service(client, namespace, workload)
+    subject, noun = (f"service {service}", "container") if service else (f"workload {namespace}/{workload}", "task")
+    message = f"{subject} has no running {noun}" + ("" if slot is None else f" in slot {slot}")
+    newest = {task.desired.slot: task for task in sorted(tasks, key=lambda task: task.desired.created_at_ms)}
+    if unknown := next((task.desired for task in newest.values() if task.state == "UNKNOWN"), None):
+        message += f": the state of {noun} {unknown.id} is unknown"
+        message += f" because node {unknown.node_id} or its Docker engine is unavailable"
+    raise NotFound(message, hint=f"run `cloudless workload explain {namespace}/{workload}` to see why")
 
 
-def _reject_stopped_service(client: Client, namespace: str, name: str) -> None:
+def _find_started_service(client: Client, namespace: str, name: str) -> str:
+    """Return the name of a workload's Compose service, or "". Raises NotFound if the service is stopped."""
     from cloudless.core.compose.plan.project_workloads import get_service_name, has_pending_start, is_stopped
+    from cloudless.core.compose_labels import SERVICE_ANNOTATION
 
     try:
         workload = client.call(GET_WORKLOAD, GetWorkloadRequest(namespace=namespace, name=name)).workload
     except CloudlessError:  # The caller reports the missing task.
-        return
+        return ""
+    service = get_service_name(workload)
     if is_stopped(workload) and not has_pending_start(workload):
-        service = get_service_name(workload)
         raise NotFound(f"service {service} is stopped", hint=f"start it with `cloudless compose start {service}`")
+    return service if SERVICE_ANNOTATION in workload.record.annotations else ""
 
 
 def complete_task_id(

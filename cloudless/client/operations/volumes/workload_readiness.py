@@ -15,7 +15,9 @@ from cloudless.client.operations.workloads.rollouts import get_rollout
 from cloudless.client.operations.workloads.wait_causes import WaitCauses
 from cloudless.client.progress import report
 from cloudless.client.transport.sync_client import Client
+from cloudless.core.compose.compose_terms import to_compose_terms
 from cloudless.core.compose.plan.project_workloads import mounts_volume
+from cloudless.core.compose_labels import SERVICE_ANNOTATION
 from cloudless.core.volumes.database_server_identity import may_start_server
 from cloudless.errors import RolloutFailed, UserError, WaitTimeout
 from cloudless.rpc.v1.objects_pb2 import PROBE_KIND_EXEC
@@ -115,7 +117,8 @@ class _Startup:
                 )
 
     def _describe(self, response: GetRolloutResponse) -> str:
-        return self._causes.check(response, "; ".join(response.hindrances) or "starting")
+        reason = self._causes.check(response, "; ".join(response.hindrances) or "starting")
+        return to_compose_terms(reason) if SERVICE_ANNOTATION in response.workload.record.annotations else reason
 
 
 def _add_dependents(selected: Sequence[Workload], listed: Sequence[Workload]) -> list[Workload]:

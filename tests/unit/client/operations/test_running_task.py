@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.client.operations.tasks.queries import find_running_task
 from cloudless.client.transport.rpc_catalog import GET_WORKLOAD
-from cloudless.core.compose_labels import STOPPED_ANNOTATION
+from cloudless.core.compose_labels import SERVICE_ANNOTATION, STOPPED_ANNOTATION
 from cloudless.errors import NotFound
 from cloudless.rpc.v1.workload_pb2 import GetWorkloadResponse, ListTasksResponse
 
@@ -32,3 +32,9 @@ def test_an_unavailable_node_is_named_only_until_its_task_is_replaced(tasks, nam
         find_running_task(client, "shop", "web")
     assert ("node h1" in caught.value.message) == names_node
     assert "`cloudless workload explain shop/web`" in caught.value.hint
+
+
+def test_a_compose_service_is_described_in_compose_terms():
+    client = build_client([LOST], name="my-db", annotations={SERVICE_ANNOTATION: "my_db"})
+    with pytest.raises(NotFound, match="service my_db has no running container: the state of container old is unknown"):
+        find_running_task(client, "shop", "my-db")

@@ -22,6 +22,7 @@ from cloudless.core.model import (
     TaskObserved,
     TaskState,
 )
+from cloudless.core.model.task import CrashHistory
 from cloudless.core.orchestration import (
     WorkloadPlan,
     WorkloadState,
@@ -231,6 +232,10 @@ def test_a_short_lived_task_is_not_available_and_a_task_that_always_fails_is_rep
     assert (explained.available, explained.crashing) == (1, "")
     cluster.report(one.id, TaskState.RUNNING, started_at_ms=NOW_MS + 5_000, restarts=5, exit_code=3)
     assert explain_workload(cluster.machine, *REF, NOW_MS + 6_000).crashing == "restarted 5 times, exit code 3"
+    history = CrashHistory(count=5, message="exited with code 3")
+    waiting = "exited with code 3; the task restarts in 16 s (restart 5)"
+    cluster.report(one.id, TaskState.BACKOFF, restarts=5, exit_code=3, message=waiting, crash_history=history)
+    assert explain_workload(cluster.machine, *REF, NOW_MS + 6_000).crashing == "restarted 5 times, exited with code 3"
 
 
 def test_tasks_that_keep_failing_to_start_are_reported_until_the_next_attempt() -> None:

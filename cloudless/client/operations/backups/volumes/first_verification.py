@@ -29,7 +29,7 @@ def wait_for_first_verification(client: Client, volume: CoveredVolume, timeout_s
         action = operation.phase or "the next step is queued"
         return False, VolumeSnapshot(), report_transfer(action, operation.done_bytes, operation.total_bytes)
 
-    with report_step(f"first backup and verification of volume {name}"):
+    with report_step(f"first backup and verification of {name}"):
         return wait_for(poll, timeout_s, f"verified: {subject}")
 
 
