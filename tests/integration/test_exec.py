@@ -83,7 +83,7 @@ def test_a_command_runs_beside_a_task_through_any_coordinator(cluster: LocalClus
     assert run_cli(cluster, "workload", "exec", NAME, "--slot", "7", "--", "true").code == 4
     events = cluster.call(LIST_EVENTS, ListEventsRequest()).events
     told = [event.message for event in events if event.kind == "TaskExec"]
-    expected = f"ran the program 'sh' inside a task on node {task.desired.node_id} (workload default/{NAME})"
+    expected = f"ran the program 'sh' on node {task.desired.node_id} (default/{NAME})"
     assert told[:3] == [expected] * 3
     assert not [message for message in told if "OWN" in message]
 

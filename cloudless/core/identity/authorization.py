@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.core.identity.access_model import CallScope, Rule
 from cloudless.core.identity.access_rules import PACKAGE, find_rule
-from cloudless.core.identity.identity_uri import Identity, IdentityKind, kind_of
+from cloudless.core.identity.identity_uri import Identity, IdentityKind, describe_actor, kind_of
 from cloudless.core.model import IdentityRecord, Role
 from cloudless.core.reason_codes import ReasonCode
 from cloudless.errors import FieldViolation
@@ -39,6 +39,11 @@ class Caller:
     namespaces: tuple[str, ...] = ()
     is_ci: bool = False
     previews: tuple[str, ...] = field(default=(), compare=False)
+
+    @property
+    def label(self) -> str:
+        """The caller's name in messages."""
+        return describe_actor(self.subject)
 
     @property
     def subject(self) -> str:
@@ -263,7 +268,7 @@ def _check_user_role(caller: Caller, method: str, rule: Rule) -> Allowed | Forbi
         return Forbidden(f"access denied for {caller.subject}: users are not allowed to call {method}")
     if _RANK[caller.role] < _RANK[rule.people]:
         return Forbidden(
-            f"user {caller.subject} has the {caller.role.value.lower()} role, but this request requires the "
+            f"user {caller.label} has the {caller.role.value.lower()} role, but this request requires the "
             f"{rule.people.value.lower()} role",
             "sign in as a user with that role" if caller.is_ci else "ask an admin for a token with the required role",
         )
@@ -282,13 +287,13 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     bound_to = ", ".join(caller.namespaces)
     if rule.reach is CallScope.CLUSTER:
         return Forbidden(
-            f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and cannot make requests "
+            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and cannot make requests "
             "that concern the whole cluster",
             "ask an admin to do this",
         )
     if facts.namespaces is None:
         return Forbidden(
-            f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and cannot make requests "
+            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and cannot make requests "
             "across all namespaces",
             "select a namespace with --namespace",
         )
@@ -296,7 +301,7 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     others = sorted({*facts.namespaces} - allowed)
     if others:
         return Forbidden(
-            f"user {caller.subject} is restricted to specific namespaces ({bound_to}) and "
+            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and "
             f"cannot access namespace {', '.join(others[:3])}",
             reason_code=ReasonCode.NAMESPACE_FORBIDDEN,
         )

@@ -35,7 +35,7 @@ def check_network_access(view: View, caller: Caller, after: WorkloadRecord) -> A
     denied = [grant for grant in requested if grant not in existing]
     if not denied:
         return Allowed()
-    subject = f"user {caller.subject} is restricted to namespaces and is not allowed to"
+    subject = f"user {caller.label} is restricted to namespaces and is not allowed to"
     return Forbidden(
         f"{subject} {' or '.join(grant.action for grant in denied)} in namespace {after.namespace}",
         "ask a user who is not restricted to namespaces to deploy the setting once, or ask an admin to run "

@@ -123,7 +123,7 @@ def _check_priority(
     if not caller.namespaces or after.spec.priority <= limit:
         return Allowed()
     return Forbidden(
-        f"user {caller.subject} cannot set spec.priority to {after.spec.priority} because the limit in namespace "
+        f"user {caller.label} cannot set spec.priority to {after.spec.priority} because the limit in namespace "
         f"{after.namespace} is {limit}",
         f"lower the priority, or ask an admin to raise the limit with `cloudless namespace set {after.namespace} "
         "--priority-max`",
@@ -143,13 +143,12 @@ def _deny_privileges(caller: Caller, namespace: str, requested: tuple[str, ...])
     if not requested:
         return Allowed()
     return Forbidden(
-        f"user {caller.subject} is not allowed to use these privileges in namespace {namespace}: "
-        f"{'; '.join(requested)}",
+        f"user {caller.label} is not allowed to use these privileges in namespace {namespace}: {'; '.join(requested)}",
         f"remove these settings, or ask an admin to allow them with `cloudless namespace set {namespace} --privileged`",
         problems=tuple(
             FieldViolation(
                 privilege.partition(": ")[0],
-                f"user {caller.subject} is not allowed to use the privilege `{privilege}` in namespace {namespace}",
+                f"user {caller.label} is not allowed to use the privilege `{privilege}` in namespace {namespace}",
             )
             for privilege in requested
         ),

@@ -57,7 +57,7 @@ async def test_output_and_exit_code_are_returned_and_the_caller_is_recorded(worl
     assert told[0] == (
         "TaskExec",
         "task/web-0",
-        "ran the program 'say' inside a task on node n1 (workload default/web)",
+        "ran the program 'say' on node n1 (default/web)",
     )
     assert len(told) == 3
     assert "secret" not in str(told)

@@ -83,9 +83,7 @@ async def test_repeated_connections_share_one_audit_event(rig):
         (await rig.accept()).close()
         await forwarding
     events = [(event.kind, event.subject, event.message) for event in rig.world.access.events]
-    assert events == [
-        ("TaskPortForward", "task/db-0", "connected to port 'sql' of a task on node n1 (workload default/web)")
-    ]
+    assert events == [("TaskPortForward", "task/db-0", "connected to port 'sql' on node n1 (default/web)")]
 
 
 async def test_a_connection_that_cannot_be_audited_is_not_made(rig):

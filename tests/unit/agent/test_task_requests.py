@@ -62,7 +62,7 @@ async def test_a_process_task_never_runs_a_command_as_another_user(cluster):
     with pytest.raises(Denied, match="not a container"):
         await read_stream(handlers.ExecTaskAsUser, start("say", user="root"))
     assert [event.message for event in cluster.access.events] == [
-        "ran the program 'say' as user 'root' inside a task on node n1 (workload default/web)"
+        "ran the program 'say' as user 'root' on node n1 (default/web)"
     ]
 
 

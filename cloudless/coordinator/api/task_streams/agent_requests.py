@@ -51,7 +51,7 @@ class AgentRequestHandlers:
         task = get_authorized_task(await self._read_view(request.task_id, context), request.task_id, "send a signal to")
         require_container(task, "send a signal to", hint="use `exec` with `kill` instead")
         async with self._connect(task) as agent:
-            message = f"sent signal {signal} to a task on node {task.desired.node_id}"
+            message = f"sent signal {signal} on node {task.desired.node_id}"
             await write_audit_event(self._access, task, "TaskSignal", message, context)
             return await agent.SignalTask(pb.SignalTaskRequest(task_id=task.id, signal=signal), timeout=AGENT_TIMEOUT_S)
 

@@ -51,7 +51,7 @@ class CopyHandlers:
         action = f"copy files {direction}"
         task = get_authorized_task(self._access.view, first.start.task_id, action)
         require_container(task, action, hint="use `exec` with `cat` or `tar` instead")
-        message = f"copied files {direction} {path[:PATH_SHOWN_MAX]!r} in a task on node {task.desired.node_id}"
+        message = f"copied files {direction} {path[:PATH_SHOWN_MAX]!r} on node {task.desired.node_id}"
         with self._limit.count_stream():
             async with connect_to_task_agent(self._access.view, task, self._dialer) as channel:
                 await write_audit_event(self._access, task, "TaskCopy", message, context)

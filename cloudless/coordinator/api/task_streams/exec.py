@@ -69,7 +69,7 @@ class ExecHandlers:
             require_container(task, "select a user for a command in", hint="omit --user to run as the task's user")
         program = start.command[0].rpartition("/")[2][:PROGRAM_SHOWN_MAX]
         user = f" as user {start.user!r}" if as_user else ""
-        message = f"ran the program {program!r}{user} inside a task on node {task.desired.node_id}"
+        message = f"ran the program {program!r}{user} on node {task.desired.node_id}"
         with self._limit.count_stream():
             async with connect_to_task_agent(self._access.view, task, self._dialler) as channel:
                 await write_audit_event(self._access, task, "TaskExec", message, context)

@@ -63,7 +63,7 @@ class PortForwardHandlers:
         now_s, key = monotonic(), (current_actor(), task.id, port)
         self._audited_s = {key: at_s for key, at_s in self._audited_s.items() if now_s - at_s < AUDIT_PERIOD_S}
         if key not in self._audited_s:
-            message = f"connected to port {port!r} of a task on node {task.desired.node_id}"
+            message = f"connected to port {port!r} on node {task.desired.node_id}"
             await write_audit_event(self._access, task, "TaskPortForward", message, context)
             self._audited_s[key] = now_s
 

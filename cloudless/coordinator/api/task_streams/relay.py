@@ -80,7 +80,7 @@ async def write_audit_event(access: StateAccess, task: Task, kind: str, message:
     logger.info("{} {} (task {task})", current_actor() or "an anonymous caller", message, task=task.id)
 
     def decide(view: View) -> WriteDecision:
-        event = access.event(kind, f"task/{task.id}", f"{message} (workload {workload})")
+        event = access.event(kind, f"task/{task.id}", f"{message} ({workload})")
         return WriteDecision(Change(puts=(event,), preconditions=(Precondition(event.key, 0),), reason=kind), {})
 
     await access.write(WriteOptions(), task.id.encode(), decide, context, allow_low_space=True)

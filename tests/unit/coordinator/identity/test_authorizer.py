@@ -248,7 +248,7 @@ async def test_people_bound_to_a_namespace_are_held_to_it() -> None:
         own, other = (workload_pb2.ScaleWorkloadRequest(namespace=name, name="web") for name in ("team-a", "team-b"))
         assert await door.call(bob, SCALE, own.SerializeToString()) == "person/bob"
         with pytest.raises(
-            grpc.aio.AioRpcError, match=r"Denied: user person/bob is restricted to specific namespaces \(team-a\)"
+            grpc.aio.AioRpcError, match=r"Denied: user bob is restricted to specific namespaces \(team-a\)"
         ):
             await door.call(bob, SCALE, other.SerializeToString())
 

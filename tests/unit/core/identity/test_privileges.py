@@ -172,7 +172,7 @@ def test_the_table_of_the_manual_is_true(line: str) -> None:
 def test_a_denial_lists_every_field_and_includes_a_hint() -> None:
     asked = replace(secured(PROCESS, run_as_user=0, add_capabilities=("SYS_ADMIN",)), volumes=HOST_PATH)
     assert authorize_workload_change(build_cluster().machine, BOUND, None, record(asked)) == Forbidden(
-        "user person/bob is not allowed to use these privileges in namespace team-a: "
+        "user bob is not allowed to use these privileges in namespace team-a: "
         "spec.volumes[].hostPath: /etc; spec.securityContext.runAsUser: 0; "
         "spec.securityContext.capabilities.add: SYS_ADMIN",
         "remove these settings, or ask an admin to allow them with `cloudless namespace set team-a --privileged`",
