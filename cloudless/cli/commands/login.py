@@ -218,6 +218,7 @@ def whoami() -> None:
             ("name", response.name or "you are anonymous because the cluster runs without TLS"),
             *([("kind", "CI credential"), ("expires in", format_remaining(expires_at_ms))] if expires_at_ms else []),
             ("role", role),
+            ("access ends in", format_remaining(response.access_ends_at_ms) if response.access_ends_at_ms else ""),
             ("bound to", ", ".join(response.namespaces)),
             ("cluster", response.header.cluster_id),
             ("coordinator", response.header.coordinator_id),

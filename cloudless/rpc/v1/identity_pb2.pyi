@@ -475,6 +475,7 @@ class WhoAmIResponse(_message.Message):
     NAMESPACES_FIELD_NUMBER: _builtins.int
     CREDENTIAL_EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     SESSION_ID_FIELD_NUMBER: _builtins.int
+    ACCESS_ENDS_AT_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The caller's name. Empty if the coordinator runs without TLS."""
     role: _objects_pb2.Role.ValueType
@@ -482,6 +483,8 @@ class WhoAmIResponse(_message.Message):
     """When the caller's CI credential expires. 0 if the caller does not use a CI credential."""
     session_id: _builtins.str
     """The ID of the caller's console session. Empty if the caller uses a certificate."""
+    access_ends_at_ms: _builtins.int
+    """When the access of a user with a certificate ends, or 0 if it has no end."""
     @_builtins.property
     def header(self) -> _common_pb2.ResponseHeader: ...
     @_builtins.property
@@ -495,10 +498,11 @@ class WhoAmIResponse(_message.Message):
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         credential_expires_at_ms: _builtins.int = ...,
         session_id: _builtins.str = ...,
+        access_ends_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_expires_at_ms", b"credential_expires_at_ms", "header", b"header", "name", b"name", "namespaces", b"namespaces", "role", b"role", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_ends_at_ms", b"access_ends_at_ms", "credential_expires_at_ms", b"credential_expires_at_ms", "header", b"header", "name", b"name", "namespaces", b"namespaces", "role", b"role", "session_id", b"session_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

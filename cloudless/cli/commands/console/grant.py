@@ -54,6 +54,7 @@ def grant(
 
     With --account and --role, NAME is added as a new user. With only --account, NAME must be an existing user.
     """
+    from cloudless.cli.options.durations import format_duration
     from cloudless.cli.output.formats import show_done
     from cloudless.client.operations.identity.sign_in import grant_role
 
@@ -66,3 +67,6 @@ def grant(
         confirm_cloned_data(client, role, namespaces, share_data=share_data)
         grant_role(client, name, role, namespaces, account.removeprefix("account/"), access_s)
     show_done(current(), "person", name, "configured")
+    if access_s is not None:
+        end = f"ends in {format_duration(access_s)}" if access_s else "has no end"
+        click.echo(f"The access of {name} {end}.", err=True)

@@ -222,6 +222,7 @@ class EnrollmentHandlers:
             namespaces=caller.namespaces,
             credential_expires_at_ms=record.expires_at_ms if record else 0,
             session_id=presence.session_id,
+            access_ends_at_ms=record.access_ends_at_ms if record else 0,
         )
 
     def _find_record(self, identity: Identity) -> IdentityRecord | None:
