@@ -45,7 +45,7 @@ def build_project_listing(status: GetStatusResponse) -> Listing[ProjectOverview]
         plain=to_plain,
         columns=[
             Column("PROJECT", lambda project: project.namespace),
-            Column("HEALTH", lambda project: _assess_health(project, status)),
+            Column("HEALTH", lambda project: assess_health(project, status)),
             Column("RELEASE", _describe_release, optional=True),
             Column("LAST BACKUP", _describe_backup, optional=True),
             Column("URL", _describe_urls, optional=True),
@@ -53,7 +53,7 @@ def build_project_listing(status: GetStatusResponse) -> Listing[ProjectOverview]
     )
 
 
-def _assess_health(project: ProjectOverview, status: GetStatusResponse) -> str:
+def assess_health(project: ProjectOverview, status: GetStatusResponse) -> str:
     """A project is healthy only if the current and complete list of problems confirms it. Warnings do not count."""
     if status.health == "unavailable":
         return "unknown"
@@ -102,7 +102,8 @@ def _describe_release(project: ProjectOverview) -> str:
     if project.is_removed or not project.HasField("last_release"):
         return "-"
     release = project.last_release
-    return f"{release.number}{_RELEASE_NOTES.get(release.status, '')}"
+    origin = " rollback" if release.restored_number else ""
+    return f"{release.number}{_RELEASE_NOTES.get(release.status, origin)}"
 
 
 def _describe_backup(project: ProjectOverview) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
@@ -15,7 +15,7 @@ from cloudless.cli.output.cluster_status import describe_health, find_faulty_nod
 from cloudless.cli.output.formats import show_list, show_table
 from cloudless.cli.output.object_views import COORDINATORS, get_total_memory_mb
 from cloudless.cli.output.problem_views import format_problems, format_unmatched_silences
-from cloudless.cli.output.project_views import build_project_listing
+from cloudless.cli.output.project_views import assess_health, build_project_listing
 from cloudless.cli.output.wrapping import echo_aligned
 from cloudless.core.text.quantities import format_size
 from cloudless.errors import CloudlessError
@@ -33,16 +33,25 @@ _COORDINATOR_HEADINGS = ("COORDINATOR", "ROLE", "CONNECTED", "API", "UPTIME")
 
 def show_overview(options: Options, status: GetStatusResponse, inventory: Inventory) -> None:
     """Print each section as soon as its data has arrived. A section that cannot be read becomes a warning."""
-    _show_problems(status)
+    _show_problems(status, _list_troubled_projects(status, inventory))
     _show_projects(options, status, inventory)
     _show_servers(options, status, inventory)
     _show_coordinators(options, status)
 
 
-def _show_problems(status: GetStatusResponse) -> None:
+def _list_troubled_projects(status: GetStatusResponse, inventory: Inventory) -> list[str]:
+    """A service's first crashes are not a problem yet, so a healthy cluster can have a failing project."""
+    if status.health != "ok" or inventory.projects.exception():
+        return []
+    healths = {project.namespace: assess_health(project, status) for project in inventory.projects.result()}
+    return [f"{name} is {health}" for name, health in healths.items() if health in ("failing", "degraded")]
+
+
+def _show_problems(status: GetStatusResponse, troubled: Sequence[str] = ()) -> None:
     problems = list(format_problems(status.cluster_problems, omitted=status.cluster_problems_omitted))
     silences = list(format_unmatched_silences(status.silences))
-    echo_aligned(f"Health: {describe_health(status)}{_qualify_health(status)}")
+    qualifier = f", but {', '.join(troubled)}" if troubled else _qualify_health(status)
+    echo_aligned(f"Health: {describe_health(status)}{qualifier}")
     for lines in filter(None, (problems, silences)):
         click.echo()
         for line in lines:

@@ -206,3 +206,13 @@ def test_memory_beyond_a_configured_capacity_is_not_shown_as_a_share(coordinator
     usage = {"node_id": "h1", "usage": {"memory_bytes": 3 * GIB}}
     coordinator.answer(rpc.READ_NODE_USAGE, rpc.READ_NODE_USAGE.response(nodes=[usage]))
     assert find_row(run(coordinator.address, "status"), "h1") == "ready 3.2 GB used -"
+
+
+def test_the_headline_names_a_project_that_fails_before_it_has_a_problem(coordinator):
+    serve(coordinator, project("blog"), project(services=[WEB | {"state": "FAILED"}]))
+    assert run(coordinator.address, "status").stdout.splitlines()[0] == "Health: ok, but shop is failing"
+
+
+def test_a_release_that_restores_an_earlier_one_is_marked(coordinator):
+    serve(coordinator, project(last_release={"number": 3, "restored_number": 1}))
+    assert find_row(run(coordinator.address, "status"), "shop") == "healthy 3 rollback"
