@@ -44,7 +44,7 @@ def test_every_list_shows_the_own_projects_and_no_other(shell):
         assert all(name in result.stdout for name in OWN), line
         assert FOREIGN not in result.stdout + result.stderr, line
         if line != "status":
-            assert "cannot access namespace fleet" in restricted.cloudless(*line.split(), "-n", FOREIGN).stderr, line
+            assert "cannot access fleet" in restricted.cloudless(*line.split(), "-n", FOREIGN).stderr, line
 
     status = trace_command(restricted, "status")
     assert (status.depth, len(status.calls)) == (2, 4)

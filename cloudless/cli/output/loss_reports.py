@@ -42,7 +42,7 @@ def show_report(options: Options, report: LossReport) -> None:
     show_fields(options, fields.items())
     if report.tasks:
         click.echo()
-        show_table(options, ("TASK", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in report.tasks])
+        show_table(options, ("NAME", "OUTCOME", "FROM", "TO", "NOTE"), [_build_task_row(t) for t in report.tasks])
     if report.volumes:
         click.echo()
         rows = [_build_volume_row(volume) for volume in report.volumes]
@@ -105,8 +105,8 @@ def _describe_effects(report: LossReport) -> str:
     if damage := describe_damage(report):
         return damage
     if any(task.outcome == STRANDED for task in report.tasks):
-        return "some workloads continue with fewer replicas"
-    return "all workloads recover automatically" if report.tasks else "no task is affected"
+        return "some services continue with fewer replicas"
+    return "all services recover automatically" if report.tasks else "no service is affected"
 
 
 def _build_summary_row(report: LossReport) -> tuple[str, ...]:

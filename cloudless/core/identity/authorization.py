@@ -287,22 +287,19 @@ def _check_namespaces(caller: Caller, method: str, rule: Rule, facts: RequestFac
     bound_to = ", ".join(caller.namespaces)
     if rule.reach is CallScope.CLUSTER:
         return Forbidden(
-            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and cannot make requests "
-            "that concern the whole cluster",
+            f"user {caller.label} is restricted to {bound_to} and cannot make requests that concern the whole cluster",
             "ask an admin to do this",
         )
     if facts.namespaces is None:
         return Forbidden(
-            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and cannot make requests "
-            "across all namespaces",
+            f"user {caller.label} is restricted to {bound_to} and cannot make requests across all namespaces",
             "select a namespace with --namespace",
         )
     allowed = {name for name in (*caller.namespaces, *caller.previews) if not name.endswith("*")}
     others = sorted({*facts.namespaces} - allowed)
     if others:
         return Forbidden(
-            f"user {caller.label} is restricted to specific namespaces ({bound_to}) and "
-            f"cannot access namespace {', '.join(others[:3])}",
+            f"user {caller.label} is restricted to {bound_to} and cannot access {', '.join(others[:3])}",
             reason_code=ReasonCode.NAMESPACE_FORBIDDEN,
         )
     return Allowed()

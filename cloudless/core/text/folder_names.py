@@ -74,8 +74,12 @@ def replace_folder_names(message: str) -> str:
 
     A name stays if the message also has its path, because the message then relates the two.
     """
-    described = _COMMAND_OR_NAME.sub(_replace_mention, message)
-    return _VOLUME_ARGUMENTS.sub(_replace_arguments, described)
+    return _VOLUME_ARGUMENTS.sub(_replace_arguments, replace_folder_mentions(message))
+
+
+def replace_folder_mentions(message: str) -> str:
+    """Like `replace_folder_names`, but leave the commands unchanged."""
+    return _COMMAND_OR_NAME.sub(_replace_mention, message)
 
 
 def _replace_mention(match: re.Match[str]) -> str:

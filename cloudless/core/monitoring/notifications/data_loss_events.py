@@ -6,10 +6,12 @@ import re
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from cloudless.core.identity.identity_uri import describe_actor
 from cloudless.core.model import EventRecord, NotificationStatus
 from cloudless.core.model.event import NOTIFIED_EVENTS
 from cloudless.core.monitoring.notifications.messages import format_time, shorten
 from cloudless.core.text.event_subjects import namespace_of_subject
+from cloudless.core.text.folder_names import describe_volume_name, replace_folder_names
 
 PENDING_EVENTS_MAX = 500
 
@@ -38,8 +40,9 @@ def queue_events(
 
 
 def _describe(event: EventRecord) -> str:
-    actor = f" by {event.actor}" if event.actor else ""
+    actor = f" by {describe_actor(event.actor)}" if event.actor else ""
     action = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", event.kind).lower()
     if event.kind == "VolumeDeleted":
         action = "copy or volume deleted"
-    return shorten(f"{action}: {event.subject}{actor} at {format_time(event.at_ms)}: {event.message}")
+    subject, message = describe_volume_name(event.subject), replace_folder_names(event.message)
+    return shorten(f"{action}: {subject}{actor} at {format_time(event.at_ms)}: {message}")

@@ -12,7 +12,7 @@ from cloudless.core.monitoring.cluster_problem import CRITICAL, ERROR, WARNING, 
 from cloudless.core.monitoring.problem_actions import ProblemAction
 from cloudless.core.tasks.docker_snap import DOCKER_SNAP
 from cloudless.core.text.control_characters import escape_controls
-from cloudless.core.text.folder_names import replace_folder_names
+from cloudless.core.text.folder_names import replace_folder_mentions, replace_folder_names
 
 OBJECTS_MAX = 50
 """The maximum number of affected objects of each type that a problem lists.
@@ -337,7 +337,7 @@ def build_problem(
         severity=severity or KINDS[kind].severity,
         since_ms=since_ms,
         message=escape_controls(replace_folder_names(message)),
-        fix=escape_controls(fix),
+        fix=escape_controls(replace_folder_mentions(fix)),
         causes=tuple(dict.fromkeys(causes))[:OBJECTS_MAX],
         reason=reason,
         actions=tuple(actions),

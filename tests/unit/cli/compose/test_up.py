@@ -206,12 +206,12 @@ def test_changes_are_reported_as_compose_keys(fields, expected):
 
 @pytest.mark.parametrize(("arguments", "has_hint"), [((), True), (("-n", "shop"), False)])
 def test_a_forbidden_project_namespace_suggests_a_project_name(coordinator, compose, arguments, has_hint):
-    denial = Denied("user ann is restricted to specific namespaces (blog) and cannot access namespace shop")
+    denial = Denied("user ann is restricted to blog and cannot access shop")
     coordinator.answer(rpc_catalog.LIST_WORKLOADS, denial.with_reason("namespace-forbidden"))
     write({"web": {"image": "x"}})
     for command in ("up", "ps"):
         stderr = run(coordinator, "compose", *arguments, command).stderr
-        assert "cannot access namespace shop" in stderr
+        assert "cannot access shop" in stderr
         assert ("-p NAME" in stderr) is has_hint
 
 

@@ -247,9 +247,7 @@ async def test_people_bound_to_a_namespace_are_held_to_it() -> None:
         enrol(door.cluster, bob, Role.OPERATOR, namespaces=("team-a",))
         own, other = (workload_pb2.ScaleWorkloadRequest(namespace=name, name="web") for name in ("team-a", "team-b"))
         assert await door.call(bob, SCALE, own.SerializeToString()) == "person/bob"
-        with pytest.raises(
-            grpc.aio.AioRpcError, match=r"Denied: user bob is restricted to specific namespaces \(team-a\)"
-        ):
+        with pytest.raises(grpc.aio.AioRpcError, match=r"Denied: user bob is restricted to team-a"):
             await door.call(bob, SCALE, other.SerializeToString())
 
 
@@ -363,7 +361,7 @@ def test_who_is_revoked_in_the_middle_of_a_stream_is_refused_there() -> None:
     enrol(cluster, ann, Role.VIEWER)
     guard.enter(watch, Context(ann.chain_pem))
     enrol(cluster, ann, Role.VIEWER, namespaces=("team-a",))
-    with pytest.raises(Denied, match=r"restricted to specific namespaces \(team-a\)"):
+    with pytest.raises(Denied, match=r"restricted to team-a"):
         guard.check(watch, None, Context())
 
 

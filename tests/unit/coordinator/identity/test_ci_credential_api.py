@@ -113,7 +113,7 @@ async def test_a_credential_acts_under_its_own_name_and_only_in_its_namespaces(t
         authorizer.enter(GET_WORKLOAD, call)
         authorizer.check(GET_WORKLOAD, GetWorkloadRequest(namespace="shop"), call)
         assert current_actor() == "ci/ci"
-        with pytest.raises(Denied, match="cannot access namespace blog"):
+        with pytest.raises(Denied, match="cannot access blog"):
             authorizer.check(GET_WORKLOAD, GetWorkloadRequest(namespace="blog"), call)
         admin_methods = [method for method, rule in RULES.items() if rule.people is Role.ADMIN]
         assert f"{PACKAGE}IdentityService/CreateCiCredential" in admin_methods

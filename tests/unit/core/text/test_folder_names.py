@@ -78,3 +78,10 @@ def test_a_problem_shows_the_path_and_keeps_the_name_in_its_fields():
     name = "wiki/dir-db-ac4780"
     problem = build_problem("backup-failed", name, f"volume {name} failed", "", severity="error", volumes=[name])
     assert (problem.message, problem.volumes) == ("volume wiki/./db failed", (name,))
+
+
+def test_a_fix_shows_the_path_and_keeps_the_commands_that_the_console_replaces():
+    name = "wiki/dir-db-ac4780"
+    fix = f"Repair {name}, or run `cloudless backup run {name}`."
+    problem = build_problem("backup-failed", name, "", fix, severity="error")
+    assert problem.fix == f"Repair wiki/./db, or run `cloudless backup run {name}`."

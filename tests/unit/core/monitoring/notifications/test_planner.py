@@ -316,3 +316,11 @@ def test_an_all_clear_names_the_sites_that_are_back(ops):
 def test_a_deleted_copy_is_not_announced_as_a_deleted_volume():
     event = EventRecord(id="1", at_ms=0, kind="VolumeDeleted", subject="volume/a/v", message="delete the copy of v")
     assert queue_events(NotificationStatus(), [event]).pending_events[0].startswith("copy or volume deleted")
+
+
+def test_an_event_names_the_folder_and_the_user_plainly():
+    name = "dir-db-ac4780"
+    fields = {"subject": f"volume/a/{name}", "message": f"delete the copy of {name}", "actor": "person/ann"}
+    event = EventRecord(id="1", at_ms=0, kind="VolumeDeleted", **fields)
+    (text,) = queue_events(NotificationStatus(), [event]).pending_events
+    assert text.endswith("volume/a/./db by ann at 1970-01-01 00:00:00 UTC: delete the copy of ./db")
