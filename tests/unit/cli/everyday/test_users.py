@@ -243,13 +243,13 @@ async def test_the_advice_for_a_lost_machine_keeps_the_end_of_the_access(team, a
     await team.run("whoami", "new", code=DENIED)
 
 
-async def test_whoami_names_the_end_of_the_access(team):
+async def test_whoami_names_the_end_of_the_access(team, advance):
     await team.accept(await team.run("user invite dev --bind shop --expires 14d"), "dev")
     assert re.search(r"access ends in +1[34]d", await team.run("whoami", "dev"))
     assert "access ends" not in await team.run("whoami")
 
 
-@pytest.mark.parametrize(("duration", "end"), [("14d", "ends in 14d"), ("never", "has no end")])
+@pytest.mark.parametrize(("duration", "end"), [("36h", "ends in 1d12h"), ("never", "has no end")])
 async def test_a_grant_names_the_end_of_the_access(team, monkeypatch, duration, end):
     monkeypatch.setattr("cloudless.client.operations.identity.sign_in.grant_role", lambda *_: None)
     await team.run(f"user grant dev --role viewer --bind shop --expires {duration}")
