@@ -60,6 +60,7 @@ def create_project(page):
 def remove_project_and_create_it_again(page):
     go(page, "projects/pasted/deploy")
     press(page, "Remove project")
+    page.wait_for_selector("dialog[open]")  # The page has a button "Review changes" too.
     review(page)
     page.get_by_label("Type pasted to confirm").fill("pasted")
     confirm(page, "Remove project")
@@ -111,6 +112,7 @@ def remove_project(page):
     press(page, "Compose file")
     page.get_by_text("This project was last deployed from").wait_for()
     press(page, "Remove project")
+    page.wait_for_selector("dialog[open]")  # The page has a button "Review changes" too.
     page.get_by_label("Also delete the volumes").check()
     review(page)
     assert "deleted with their data: data" in page.locator("dialog").inner_text()
