@@ -12,6 +12,8 @@ from cloudless.core.versions import parse_version
 
 CONTAINERD_DATA_DIR = Path("/var/lib/containerd")
 """The default location of the containerd image store. The engine does not report the actual location."""
+CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
+"""The socket of the system's containerd. An engine that starts its own containerd keeps the store in its root."""
 NVIDIA_HOOK = "nvidia-container-runtime-hook"
 NVIDIA_CDI_VERSION_MIN = (29, 2)
 """The first Docker release that uses the Container Device Interface (CDI) for `docker run --gpus`."""
@@ -53,7 +55,9 @@ def read_engine_info(info: Mapping[str, Any]) -> EngineInfo:
 def _list_data_dirs(info: Mapping[str, Any]) -> tuple[Path, ...]:
     root = (Path(info["DockerRootDir"]),) if info.get("DockerRootDir") else ()
     uses_containerd = ["driver-type", "io.containerd.snapshotter.v1"] in (info.get("DriverStatus") or ())
-    return (*root, CONTAINERD_DATA_DIR) if uses_containerd else root
+    socket = (info.get("Containerd") or {}).get("Address") or CONTAINERD_SOCKET
+    is_system = socket.removeprefix("/var") == CONTAINERD_SOCKET
+    return (*root, CONTAINERD_DATA_DIR) if uses_containerd and is_system else root
 
 
 def _supports_nvidia(info: Mapping[str, Any]) -> bool:

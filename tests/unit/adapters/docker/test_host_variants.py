@@ -47,6 +47,20 @@ async def build_host_config(request, info):
             {"DockerRootDir": "/d", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]},
             EngineInfo(data_dirs=(Path("/d"), Path("/var/lib/containerd"))),
         ),
+        *(
+            (
+                {
+                    "DockerRootDir": "/d",
+                    "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]],
+                    "Containerd": {"Address": socket},
+                },
+                EngineInfo(data_dirs=tuple(map(Path, directories))),
+            )
+            for socket, directories in (
+                ("/run/containerd/containerd.sock", ("/d", "/var/lib/containerd")),
+                ("/var/run/docker/containerd/containerd.sock", ("/d",)),
+            )
+        ),
         ({"SecurityOptions": None, "Runtimes": None, "DiscoveredDevices": None}, EngineInfo()),
         (
             {"DockerRootDir": "/var/snap/docker/common/var-lib-docker"},
